@@ -35,13 +35,14 @@ impl Budget {
         self.spend(1 + text.len() / 16)
     }
 
+    #[inline(always)]
     pub fn spend(&mut self, steps: usize) -> Result<()> {
         self.spent = self.spent.saturating_add(steps as u64);
-        if self.spent > self.limit {
-            let message = format!("too complex: the limit is {} steps", self.limit);
-            return Err(SchemaError::Limit(message));
-        }
-        Ok(())
+        if self.spent > self.limit { Err(self.exceeded()) } else { Ok(()) }
+    }
+
+    fn exceeded(&self) -> SchemaError {
+        SchemaError::Limit(format!("too complex: the limit is {} steps", self.limit))
     }
 }
 
@@ -66,10 +67,12 @@ pub(crate) fn too_deep() -> SchemaError {
 }
 
 /// The depth of the next level.
+#[inline(always)]
 pub(crate) fn deeper(depth: usize) -> Result<usize> {
     if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(too_deep()) }
 }
 
+#[inline(always)]
 pub(crate) fn check_record_size(bytes: usize) -> Result<()> {
     check(bytes, MAX_RECORD_BYTES, "the record is too large", " bytes")
 }

@@ -17,7 +17,7 @@ use self::comparison::{Field, Fit};
 use self::condition::{Condition, Expression, MAX_CONDITIONS, take_quoted};
 use self::numbers::header_number;
 pub use self::paths::fields;
-use self::paths::{Document, Path, string_of};
+use self::paths::{Document, Path};
 use self::search::SearchText;
 
 /// The maximum length of each filter, and of the web UI's columns. It is as much as a URL can have.
@@ -229,12 +229,7 @@ impl Filter {
     fn has_fields<'d>(&mut self, document: &dyn Fn() -> &'d Document<'d>) -> bool {
         let Some(search) = &mut self.field else { return true };
         let document = document();
-        search.holds(&|path, visit| {
-            document.each_field(path, &mut |found| match string_of(found) {
-                Some(text) => visit(Field::Text(&text)),
-                None => visit(Field::Json(found)),
-            });
-        })
+        search.holds(&|path, visit| document.each_field(path, visit))
     }
 
     fn has_headers(&mut self, record: &Record<'_>) -> bool {
@@ -266,7 +261,7 @@ mod tests {
     use super::*;
 
     const ORDER: &str = r#"{"id":9007199254740993,"total":12.5,"a.b":true,"long":"25","e":[],"f":94.52706955539223,"note":{"string":"x y"},
-        "day":"2026-03-01","none":null,"items":[{"sku":"B-1"},{"sku":"B-2","tags":["new"]}]}"#;
+        "quote":"\"\u00e9","day":"2026-03-01","none":null,"items":[{"sku":"B-1"},{"sku":"B-2","tags":["new"]}]}"#;
 
     fn searched(condition: &str, values: &[&str]) -> Option<(bool, Filter)> {
         let query = FilterQuery { field: Some(condition.into()), ..FilterQuery::default() };
@@ -305,7 +300,7 @@ mod tests {
 
     #[test]
     fn fields_are_compared_by_their_type() {
-        let met = "id=9007199254740993;total > 9;total<=12.50;a.b==true;note=x y;day>=2026-02-01;long=25.0;\
+        let met = "id=9007199254740993;quote='\"é';total > 9;total<=12.50;a.b==true;note=x y;day>=2026-02-01;long=25.0;\
                    none=null;items.sku=\"B-2\";items.0.sku!=B-2;items.tags=new;total;total!=x;\
                    long<100;e;f=94.52706955539223;$.items[1].sku='B-2';.items[].tags;\
                    $['a.b']=True;no=1 or total>9;no and no or e";

@@ -1,9 +1,8 @@
 //! Finds what a JSON value has at a path such as `items.sku` or `items.0.sku`. `[P]`
 
-use std::borrow::Cow;
+use ottla_schemas::json::{Span, outline};
 
-use ottla_schemas::json::{Span, outline, plain_end};
-
+use super::comparison::Field;
 use super::condition::take_quoted;
 
 /// Levels of objects and lists in which a field is looked for.
@@ -41,8 +40,16 @@ impl<'j> Document<'j> {
         Self { json, spans: outline(json, MAX_DEPTH).unwrap_or_default(), is_protobuf }
     }
 
-    /// Passes each JSON text at the path to `visit`, as it is written. Parsing would round its numbers.
-    pub fn each_field(&self, path: &Path, visit: &mut dyn FnMut(&'j str)) {
+    /// Passes each value at the path to `visit`.
+    pub fn each_field(&self, path: &Path, visit: &mut dyn FnMut(Field<'_>)) {
+        self.each_index(path, &mut |index| match self.text(index) {
+            json if !matches!(json.as_bytes(), [b'"', ..]) => visit(Field::Json(json)),
+            json if !self.span(index).has_escapes => visit(Field::Text(&json[1..json.len() - 1])),
+            json => visit(unescaped(json).as_deref().map_or(Field::Json(json), Field::Text)),
+        });
+    }
+
+    fn each_index(&self, path: &Path, visit: &mut dyn FnMut(usize)) {
         for reading in &path.0 {
             if self.spans.is_empty() || self.find(0, reading, MAX_DEPTH, visit) {
                 return;
@@ -50,23 +57,29 @@ impl<'j> Document<'j> {
         }
     }
 
+    // The crate is optimised for size, so that even the index of a `Vec` would be a call.
     #[inline(always)]
-    fn text(&self, index: usize) -> &'j str {
-        let span = &self.spans[index];
-        &self.json[span.start as usize..span.end as usize]
+    fn span(&self, index: usize) -> &Span {
+        &self.spans.as_slice()[index]
     }
 
     #[inline(always)]
     fn next(&self, index: usize) -> usize {
-        self.spans[index].next as usize
+        self.span(index).next as usize
+    }
+
+    /// Returns a value as it is written. Parsing would round its numbers.
+    fn text(&self, index: usize) -> &'j str {
+        let span = self.span(index);
+        &self.json[span.start as usize..span.end as usize]
     }
 
     /// Searches the value whose span has this index. Returns true if it has found anything.
-    fn find(&self, index: usize, path: &str, depth: usize, visit: &mut dyn FnMut(&'j str)) -> bool {
+    fn find(&self, index: usize, path: &str, depth: usize, visit: &mut dyn FnMut(usize)) -> bool {
         let Some(depth) = depth.checked_sub(1) else { return false };
         let (mut part, end) = (index + 1, self.next(index));
         let mut has_found = false;
-        if part < end && self.json.as_bytes()[self.spans[index].start as usize] == b'[' {
+        if part < end && self.json.as_bytes()[self.span(index).start as usize] == b'[' {
             let (first, rest) = split_first(path);
             let wanted = first.parse::<usize>().ok();
             let mut position = 0;
@@ -81,13 +94,16 @@ impl<'j> Document<'j> {
         } else if let [initial, ..] = path.as_bytes() {
             let is_snake_case = self.is_protobuf && split_first(path).0.contains('_');
             while part < end {
-                let key = &self.spans[part];
-                // Most keys are ruled out by their first letter. An empty key has its quote there.
-                let letter = self.json.as_bytes()[key.start as usize + 1];
-                if (letter == *initial || letter == b'"' || key.has_escapes || is_snake_case)
-                    && let Some(name) = string_of(self.text(part))
-                    && let Some(rest) = after_name(path, &name, is_snake_case)
-                {
+                let key = self.span(part);
+                let name = &self.json.as_bytes()[key.start as usize + 1..key.end as usize - 1];
+                let rest = match name {
+                    _ if key.has_escapes => unescaped(self.text(part))
+                        .and_then(|name| after_name(path, name.as_bytes(), is_snake_case)),
+                    // Most keys are ruled out by their first letter.
+                    [letter, ..] if letter != initial && !is_snake_case => None,
+                    _ => after_name(path, name, is_snake_case),
+                };
+                if let Some(rest) = rest {
                     has_found |= self.find(part + 1, rest, depth, visit);
                 }
                 part = self.next(part + 1);
@@ -96,7 +112,7 @@ impl<'j> Document<'j> {
             let is_union = part < end
                 && self.next(part + 1) == end
                 && AVRO_TYPES.contains(&self.text(part).trim_matches('"'));
-            visit(self.text(if is_union { part + 1 } else { index }));
+            visit(if is_union { part + 1 } else { index });
             has_found = true;
         }
         has_found
@@ -116,33 +132,30 @@ fn split_first(path: &str) -> (&str, &str) {
 }
 
 /// Returns the rest of a path that begins with this name.
-fn after_name<'p>(path: &'p str, name: &str, is_snake_case: bool) -> Option<&'p str> {
-    match path.as_bytes().strip_prefix(name.as_bytes()) {
+fn after_name<'p>(path: &'p str, name: &[u8], is_snake_case: bool) -> Option<&'p str> {
+    match path.as_bytes().strip_prefix(name) {
         Some([]) => Some(""),
         Some([b'.', ..]) => Some(&path[name.len() + 1..]),
         // `order_id` of a .proto file is `orderId` in its JSON.
         _ if is_snake_case => {
             let (first, rest) = split_first(path);
             let letters = first.bytes().filter(|it| *it != b'_').map(|it| it.to_ascii_lowercase());
-            letters.eq(name.bytes().map(|it| it.to_ascii_lowercase())).then_some(rest)
+            letters.eq(name.iter().map(u8::to_ascii_lowercase)).then_some(rest)
         }
         _ => None,
     }
 }
 
-/// Returns the content of a valid JSON value if it is a string. Most have no escapes, and need no parser.
-pub fn string_of(json: &str) -> Option<Cow<'_, str>> {
-    let [b'"', .., b'"'] = json.as_bytes() else { return None };
-    match plain_end(json.as_bytes(), 1) == json.len() - 1 {
-        true => Some(Cow::Borrowed(&json[1..json.len() - 1])),
-        false => serde_json::from_str(json).ok().map(Cow::Owned),
-    }
+/// Returns the content of a valid string, unless it has half of a surrogate pair.
+fn unescaped(json: &str) -> Option<String> {
+    serde_json::from_str(json).ok()
 }
 
 /// The JSON texts at a path such as `items.sku` or `items.0.sku`. A name may have dots of its own.
 pub fn fields<'j>(json: &'j [u8], path: &str, is_protobuf: bool) -> Vec<&'j str> {
     let mut found = Vec::new();
-    Document::new(json, is_protobuf).each_field(&Path::new(path), &mut |it| found.push(it));
+    let document = Document::new(json, is_protobuf);
+    document.each_index(&Path::new(path), &mut |index| found.push(document.text(index)));
     found
 }
 

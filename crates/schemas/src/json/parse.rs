@@ -420,7 +420,9 @@ impl<'a> Parser<'a> {
     #[inline(always)]
     fn digits(&mut self) -> Parsed<()> {
         let (bytes, mut at) = (self.text.as_bytes(), self.at);
-        while at < bytes.len() && matches!(bytes[at], b'0'..=b'9') {
+        while at < bytes.len()
+            && let b'0'..=b'9' = bytes[at]
+        {
             at += 1;
         }
         if at == self.at {

@@ -14,26 +14,29 @@ const EACH: u64 = u64::MAX / 255;
 /// Returns the eight bytes from `at` on. Past the end they are zeros, which stop each loop like any other
 /// control character.
 #[inline(always)]
-fn word_at(bytes: &[u8], at: usize) -> [u8; WORD] {
+fn word_at(bytes: &[u8], at: usize) -> u64 {
     if let Some((_, rest)) = bytes.split_at_checked(at)
         && let Some(word) = rest.first_chunk()
     {
-        return *word;
+        return u64::from_le_bytes(*word);
     }
-    last_word(&bytes[at..])
+    last_word(bytes, at)
 }
 
 #[cold]
-fn last_word(rest: &[u8]) -> [u8; WORD] {
-    let mut word = [0; WORD];
-    word[..rest.len()].copy_from_slice(rest);
+fn last_word(bytes: &[u8], at: usize) -> u64 {
+    debug_assert!(at <= bytes.len());
+    let (mut word, mut end) = (0, bytes.len());
+    while end > at {
+        end -= 1;
+        word = word << 8 | bytes[end] as u64;
+    }
     word
 }
 
 /// Returns the number of bytes before the first quote, backslash or control character, or 8 if there is none.
 #[inline(always)]
-fn plain_len_of_word(word: [u8; WORD]) -> usize {
-    let word = u64::from_le_bytes(word);
+fn plain_len_of_word(word: u64) -> usize {
     // A subtraction sets the high bit of an ASCII byte that is less than what is subtracted.
     // With one bit flipped, the quote comes right after the control characters.
     let quotes_and_controls = (word ^ (EACH * 2)).wrapping_sub(EACH * 0x21);
@@ -79,9 +82,7 @@ pub fn string_end(bytes: &[u8], mut at: usize) -> usize {
         }
         at += 2;
         let mut before = 0;
-        while let Some(found) =
-            backslashes_of_quotes(u64::from_le_bytes(word_at(bytes, at)), before)
-        {
+        while let Some(found) = backslashes_of_quotes(word_at(bytes, at), before) {
             (at, before) = (at + WORD, found);
         }
         // An escape may have begun in the last byte.
@@ -94,21 +95,21 @@ pub fn string_end(bytes: &[u8], mut at: usize) -> usize {
 pub(super) fn hash(bytes: &[u8], Range { start: mut at, end }: Range<usize>) -> u64 {
     let mut hash = 0;
     while at + WORD < end {
-        hash = (hash ^ u64::from_be_bytes(word_at(bytes, at))).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        hash = (hash ^ word_at(bytes, at)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         hash = hash.rotate_left(32);
         at += WORD;
     }
-    hash ^ (u64::from_be_bytes(word_at(bytes, at)) >> (8 * (at + WORD - end)))
+    hash ^ (word_at(bytes, at) << (8 * (at + WORD - end)))
 }
 
 /// Appends plain text and escaped quotes to `out`, and returns the position after them. JSON inside a
 /// string has a quote every few bytes, and a function call for each would cost more than everything else.
 pub fn unescape_quotes(bytes: &[u8], mut at: usize, out: &mut Vec<u8>) -> usize {
-    const FULL: usize = 256;
+    const FULL: usize = 512;
     let mut buffer = [0; FULL + 2 * WORD];
     let (mut filled, mut before) = (0, 0);
     loop {
-        let mut word = u64::from_le_bytes(word_at(bytes, at));
+        let mut word = word_at(bytes, at);
         let Some(mut backslashes) = backslashes_of_quotes(word, before) else { break };
         (at, before) = (at + WORD, backslashes);
         let start = filled;
@@ -119,7 +120,9 @@ pub fn unescape_quotes(bytes: &[u8], mut at: usize, out: &mut Vec<u8>) -> usize 
             backslashes = (backslashes & (backslashes - 1)) >> 8;
             filled -= 1;
         }
-        if let Some(room) = buffer[start..].first_chunk_mut() {
+        if let Some((_, room)) = buffer.split_at_mut_checked(start)
+            && let Some(room) = room.first_chunk_mut()
+        {
             *room = word.to_le_bytes();
         }
         if filled >= FULL {
@@ -128,17 +131,17 @@ pub fn unescape_quotes(bytes: &[u8], mut at: usize, out: &mut Vec<u8>) -> usize 
         }
     }
     // The end is within this word, or at a backslash in the last byte before it.
-    at -= (before >> 63) as usize;
+    let mut rest = &bytes[at - (before >> 63) as usize..];
     loop {
-        (buffer[filled], at) = match bytes[at..] {
-            [b'\\', b'"', ..] => (b'"', at + 2),
+        (buffer[filled], rest) = match rest {
+            [b'\\', b'"', later @ ..] => (b'"', later),
             [] | [b'"' | b'\\' | ..b' ', ..] => break,
-            [plain, ..] => (plain, at + 1),
+            [plain, later @ ..] => (*plain, later),
         };
         filled += 1;
     }
     out.extend_from_slice(&buffer[..filled]);
-    at
+    bytes.len() - rest.len()
 }
 
 #[cfg(test)]
@@ -166,11 +169,11 @@ mod tests {
             [b"\\\"", b"\\\"", b"a", b"#]!", b"\xa2\xdc\x80\x7f", b"\\\\", b"\\", b"\"", b"\x1f"];
         let rng = &mut StdRng::seed_from_u64(1);
         for _ in 0..3000 {
-            let mut draw = |_| {
+            let draw = |_| {
                 let kinds = if rng.random_bool(0.05) { pieces.len() } else { 5 };
                 pieces[rng.random_range(0..kinds)]
             };
-            let bytes = Vec::from_iter((0..40).flat_map(&mut draw).copied());
+            let bytes = Vec::from_iter((0..40).flat_map(draw).copied());
             let scan = |is_escape: fn(&u8) -> bool| {
                 let (mut at, mut text) = (0, Vec::new());
                 loop {
@@ -192,7 +195,7 @@ mod tests {
 
     #[test]
     fn escapes_are_read_at_any_place_in_the_buffer() {
-        for len in 0..600 {
+        for len in 0..1100 {
             let text = format!("\"{}\"\"ä\\\n\0\"", "x".repeat(len));
             let value = crate::json::Value::String(text);
             let json = value.to_string();

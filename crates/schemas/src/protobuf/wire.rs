@@ -74,10 +74,14 @@ impl<'a> Reader<'a> {
     }
 
     /// The bytes of a value that is no group, without its length.
+    #[inline(always)]
     pub fn value(&mut self, wire_type: WireType) -> Result<&'a [u8]> {
         let start = self.0;
         let length = match wire_type {
-            WireType::Varint => return self.varint().map(|_| &start[..start.len() - self.0.len()]),
+            WireType::Varint => {
+                self.varint()?;
+                return Ok(&start[..start.len() - self.0.len()]);
+            }
             WireType::Fixed64 => 8,
             WireType::Fixed32 => 4,
             WireType::Bytes => self.varint()?,
@@ -86,6 +90,7 @@ impl<'a> Reader<'a> {
         self.take(length)
     }
 
+    #[inline(always)]
     fn tag(&mut self) -> Result<(i32, WireType)> {
         use WireType::{Bytes, Fixed32, Fixed64, Group, GroupEnd, Varint};
         let tag = self.varint()?;
@@ -107,14 +112,16 @@ impl<'a> Reader<'a> {
         Ok(false)
     }
 
+    #[inline(always)]
     pub fn next_entry(&mut self, budget: &mut Budget) -> Result<Option<Entry<'a>>> {
         if self.0.is_empty() {
             return Ok(None);
         }
         let tag = self.tag()?;
-        self.entry(tag, 0, budget).map(Some)
+        Ok(Some(self.entry(tag, 0, budget)?))
     }
 
+    #[inline(always)]
     fn entry(
         &mut self,
         (number, wire_type): (i32, WireType),
@@ -122,15 +129,21 @@ impl<'a> Reader<'a> {
         budget: &mut Budget,
     ) -> Result<Entry<'a>> {
         budget.spend(1)?;
-        if wire_type != WireType::Group {
-            return Ok(Entry { number, wire_type, bytes: self.value(wire_type)? });
-        }
+        let bytes = match wire_type {
+            WireType::Group => self.group(number, depth, budget)?,
+            _ => self.value(wire_type)?,
+        };
+        Ok(Entry { number, wire_type, bytes })
+    }
+
+    /// Returns the bytes up to the end of the group with this number.
+    fn group(&mut self, number: i32, depth: usize, budget: &mut Budget) -> Result<&'a [u8]> {
         let start = self.0;
         loop {
             let bytes = &start[..start.len() - self.0.len()];
             let tag = self.tag()?;
             if tag == (number, WireType::GroupEnd) {
-                return Ok(Entry { number, wire_type, bytes });
+                return Ok(bytes);
             }
             self.entry(tag, deeper(depth)?, budget)?;
         }
@@ -153,7 +166,11 @@ impl<'a> Entry<'a> {
     /// Of a number of any wire type.
     pub fn bits(&self) -> u64 {
         let (width, mask) = if self.wire_type == WireType::Varint { (7, 0x7f) } else { (8, 0xff) };
-        self.bytes.iter().rfold(0, |bits, byte| bits << width | u64::from(byte & mask))
+        let (mut bits, mut rest) = (0, self.bytes);
+        while let [earlier @ .., byte] = rest {
+            (bits, rest) = (bits << width | u64::from(byte & mask), earlier);
+        }
+        bits
     }
 
     /// Grows from the start of a record to its end.

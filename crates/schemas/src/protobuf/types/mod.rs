@@ -76,6 +76,7 @@ impl Type {
     }
 
     /// Returns the field with this number. Most are numbered in their order, which saves the hashing.
+    #[inline(always)]
     pub fn field(&self, number: i32) -> Option<&Field> {
         match self.fields.get_index((number as usize).wrapping_sub(1)) {
             Some((_, field)) if field.number == number => Some(field),
