@@ -158,7 +158,7 @@ impl fmt::Display for Operand {
 impl Comparison {
     /// Returns true for the operators that ask which side is greater.
     pub fn is_ordering(&self) -> bool {
-        self.operator.starts_with(['<', '>'])
+        matches!(self.operator.as_bytes(), [b'<' | b'>', ..])
     }
 
     /// Returns true if the operator asks for an order that the value does not have.
@@ -173,12 +173,12 @@ impl Comparison {
             Field::Text(text) => self.operand.order_text(text, self.is_ordering()),
             Field::Json(json) => self.operand.order_json(json),
         };
-        let passes = match (self.operator, order) {
-            ("!=", _) => order != Ok(Ordering::Equal),
-            (operator, Ok(Ordering::Less)) => operator.starts_with('<'),
-            (operator, Ok(Ordering::Equal)) => operator.ends_with('='),
-            (operator, Ok(Ordering::Greater)) => operator.starts_with('>'),
-            (_, Err(_)) => false,
+        let passes = match (self.operator.as_bytes(), order) {
+            (b"!=", _) => order != Ok(Ordering::Equal),
+            ([b'<', ..], Ok(Ordering::Less))
+            | ([.., b'='], Ok(Ordering::Equal))
+            | ([b'>', ..], Ok(Ordering::Greater)) => true,
+            _ => false,
         };
         (passes, order.err().unwrap_or(Fit::Compared))
     }
@@ -186,8 +186,8 @@ impl Comparison {
 
 /// Reads a number that begins with a digit, which `inf` and `nan` do not.
 fn float(text: &str) -> Option<f64> {
-    let digits = text.strip_prefix('-').unwrap_or(text);
-    digits.starts_with(|it: char| it.is_ascii_digit()).then(|| text.parse().ok())?
+    let ([b'-', b'0'..=b'9', ..] | [b'0'..=b'9', ..]) = text.as_bytes() else { return None };
+    text.parse().ok()
 }
 
 fn begins_with_date(text: &str) -> bool {

@@ -133,9 +133,9 @@ fn split_first(path: &str) -> (&str, &str) {
 
 /// Returns the rest of a path that begins with this name.
 fn after_name<'p>(path: &'p str, name: &[u8], is_snake_case: bool) -> Option<&'p str> {
-    match path.as_bytes().strip_prefix(name) {
-        Some([]) => Some(""),
-        Some([b'.', ..]) => Some(&path[name.len() + 1..]),
+    match path.as_bytes().split_at_checked(name.len()) {
+        Some((start, [])) if start == name => Some(""),
+        Some((start, [b'.', ..])) if start == name => Some(&path[name.len() + 1..]),
         // `order_id` of a .proto file is `orderId` in its JSON.
         _ if is_snake_case => {
             let (first, rest) = split_first(path);
