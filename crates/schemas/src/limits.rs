@@ -35,13 +35,14 @@ impl Budget {
         self.spend(1 + text.len() / 16)
     }
 
+    #[inline(always)]
     pub fn spend(&mut self, steps: usize) -> Result<()> {
         self.spent = self.spent.saturating_add(steps as u64);
-        if self.spent > self.limit {
-            let message = format!("too complex: the limit is {} steps", self.limit);
-            return Err(SchemaError::Limit(message));
-        }
-        Ok(())
+        if self.spent > self.limit { Err(self.exceeded()) } else { Ok(()) }
+    }
+
+    fn exceeded(&self) -> SchemaError {
+        SchemaError::Limit(format!("too complex: the limit is {} steps", self.limit))
     }
 }
 
@@ -51,19 +52,27 @@ impl Default for Budget {
     }
 }
 
+// The checks run for each value of a record, and the crate is optimised for size.
+#[inline(always)]
 pub(crate) fn check(amount: usize, limit: usize, problem: &str, unit: &str) -> Result<()> {
-    if amount > limit {
-        return Err(SchemaError::Limit(format!("{problem}: the limit is {limit}{unit}")));
-    }
-    Ok(())
+    if amount > limit { Err(exceeded(limit, problem, unit)) } else { Ok(()) }
+}
+
+fn exceeded(limit: usize, problem: &str, unit: &str) -> SchemaError {
+    SchemaError::Limit(format!("{problem}: the limit is {limit}{unit}"))
+}
+
+pub(crate) fn too_deep() -> SchemaError {
+    exceeded(MAX_DEPTH, "nested too deeply", " levels")
 }
 
 /// The depth of the next level.
+#[inline(always)]
 pub(crate) fn deeper(depth: usize) -> Result<usize> {
-    check(depth + 1, MAX_DEPTH, "nested too deeply", " levels")?;
-    Ok(depth + 1)
+    if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(too_deep()) }
 }
 
+#[inline(always)]
 pub(crate) fn check_record_size(bytes: usize) -> Result<()> {
     check(bytes, MAX_RECORD_BYTES, "the record is too large", " bytes")
 }

@@ -212,7 +212,7 @@ impl Options {
         printer.sorter = self.sort.is_some().then(Sorter::default);
         let clock = Arc::clone(consumer.client().clock());
         let decoder = registry.map(|it| Decoder::new(it, "", clock));
-        let notation = if self.avro_json { Notation::Avro } else { Notation::Plain };
+        let notation = if self.avro_json { Notation::Avro } else { Notation::WithDefaults };
         let policy = match consumer.is_in_group() {
             is_in_group if self.partial => Policy::Partial { is_in_group },
             true => Policy::Stop,

@@ -198,13 +198,13 @@ fn of_value(value: &[u8]) -> NewRecord<'_> {
     NewRecord { value: Some(value), ..NewRecord::default() }
 }
 
-fn parse(text: &[u8], place: Place) -> Result<JsonRecord, Failure> {
+fn read(json: &mut JsonRecord, text: &[u8], place: Place) -> Result<(), Failure> {
     #[derive(Deserialize)]
     struct Parts {
         key: Option<IgnoredAny>,
         value: Option<IgnoredAny>,
     }
-    JsonRecord::parse(text, place.line).map_err(|reason| {
+    json.read(text, place.line).map_err(|reason| {
         // Otherwise it is a record with a mistake, and the hint would lead to wrong values.
         let is_value = place.number == 1
             && !JsonRecord::is_likely(text)
@@ -263,7 +263,8 @@ impl RecordSender<'_> {
         step: Step<'_>,
         console: &mut Console<'_>,
     ) -> Result<(), Stop> {
-        let mut json = parse(step.text, step.place)?;
+        let mut json = JsonRecord::default();
+        read(&mut json, step.text, step.place)?;
         if step.checks {
             self.order.check(&mut json);
             let is_encoded = self.has_encoders;
@@ -275,7 +276,7 @@ impl RecordSender<'_> {
             && self.progress.sample.is_none()
             && schema_ids(&json.record()) != [None; 2]
         {
-            self.progress.sample = Some(parse(step.text, step.place)?);
+            read(self.progress.sample.insert(JsonRecord::default()), step.text, step.place)?;
         }
         self.take_record(producer, (json.record(), Some(&json)), step, console)
     }
@@ -336,20 +337,29 @@ impl RecordSender<'_> {
     ) -> Result<(), Stop> {
         let (options, Step { place, now, .. }) = (self.options, step);
         let invalid = |reason: String| place.error(reason);
-        let mut copied = Default::default();
-        let mut encoded = Default::default();
+        // Most records need neither, and then nothing has to be dropped.
+        let (mut copied, mut encoded);
         let mut record =
             NewRecord { key: options.key.as_deref().map(str::as_bytes).or(record.key), ..record };
-        let headers = options.header.iter().filter_map(|text| text.split_once('='));
-        record.headers.extend(headers.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))));
+        for header in &options.header {
+            let parts = header.split_once('=');
+            record
+                .headers
+                .extend(parts.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))));
+        }
         if step.checks && json.is_none() && place.unit != Unit::File {
             self.check_null_text(producer, &record).map_err(step.refuse())?;
         }
         if step.checks && self.has_encoders {
             self.check_messages(&record).map_err(step.refuse())?;
         }
-        for doubt in self.encoding.encode(&mut record, &mut encoded).map_err(invalid)? {
-            Allow::OddValues.require(&options.allow, &|| doubt.clone()).map_err(step.refuse())?;
+        if self.has_encoders {
+            encoded = Default::default();
+            for doubt in self.encoding.encode(&mut record, &mut encoded).map_err(invalid)? {
+                Allow::OddValues
+                    .require(&options.allow, &|| doubt.clone())
+                    .map_err(step.refuse())?;
+            }
         }
         let own_partition = json.and_then(|it| it.partition).filter(|_| options.keeps_partitions());
         if step.checks {
@@ -361,6 +371,7 @@ impl RecordSender<'_> {
             }
             if let Some(copier) = &mut self.copier {
                 let origin = json.and_then(|it| it.topic.as_deref());
+                copied = Default::default();
                 copier.rewrite(origin, &mut record, &mut copied).map_err(invalid)?;
             }
             // Only now is the record known to be valid.
