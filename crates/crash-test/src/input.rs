@@ -80,6 +80,9 @@ impl Input {
             Ok(_) if self.len() == before => {
                 Err(Error::Usage(format!("{} has no records", file.display())))
             }
+            Err(reason) if reason.contains("unknown field") => Err(Error::Usage(format!(
+                r#"{reason}. Each line is a whole record, such as {{"key":"c1","value":{{"order":1}}}}"#
+            ))),
             read => read.map(drop).map_err(Error::Usage),
         }
     }
@@ -88,7 +91,7 @@ impl Input {
     pub fn check_size(&self) -> Result<(), Error> {
         match self.partitions.iter().find(|(_, records)| records.len() < WAVES) {
             Some((partition, records)) => Err(Error::Usage(format!(
-                "the input is too small. Each partition needs {WAVES} records, to be fed before, during and after a fault, and {partition} gets {}. Add records with more keys; a few dozen are usually enough",
+                "the input is too small. Each partition needs {WAVES} records, to be fed before, during and after a fault, and {partition} gets {}. Add records with more keys; a few dozen are usually enough. A lookup table belongs in --seed",
                 records.len()
             ))),
             None => Ok(()),

@@ -21,6 +21,8 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_OUTPUT_BYTES: u64 = 64 << 20;
 /// Killed processes get this long to release their ports and locks.
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
+/// This is enough for `docker compose stop`.
+const CLEAN_UP_GRACE: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const LAST_LINES: usize = 10;
 
@@ -35,11 +37,6 @@ impl Timer {
     /// A signal handler stores its number in `signal`.
     pub fn new(signal: Arc<AtomicUsize>) -> Self {
         Self { clock: SystemClock::shared(), signal }
-    }
-
-    /// Returns a timer for cleaning up, which no signal interrupts.
-    pub fn uninterrupted(&self) -> Self {
-        Self { signal: Arc::default(), ..self.clone() }
     }
 
     /// Returns the time since the start.
@@ -168,6 +165,27 @@ impl Launcher {
         text: &str,
         timer: &Timer,
     ) -> Result<Result<String, String>, Error> {
+        self.shell_with_grace(option, text, timer, Duration::ZERO)
+    }
+
+    /// Runs a shell command that cleans up, and therefore gets some time to finish even after Ctrl-C.
+    pub fn clean_up(
+        &self,
+        option: &str,
+        text: &str,
+        timer: &Timer,
+    ) -> Result<Result<String, String>, Error> {
+        self.shell_with_grace(option, text, timer, CLEAN_UP_GRACE)
+    }
+
+    fn shell_with_grace(
+        &self,
+        option: &str,
+        text: &str,
+        timer: &Timer,
+        grace: Duration,
+    ) -> Result<Result<String, String>, Error> {
+        let mut interrupted = None;
         // A server that the command starts would keep a pipe open.
         let (mut stdout, stderr) = (tempfile::tempfile()?, tempfile::tempfile()?);
         let mut command = Command::new("sh");
@@ -188,7 +206,16 @@ impl Launcher {
                     COMMAND_TIMEOUT.as_secs()
                 )));
             }
-            timer.pause(POLL_INTERVAL)?;
+            if group.0.as_ref().is_some_and(|it| children::is_paused(it.id()).unwrap_or(false)) {
+                return Err(Error::Unjudged(format!(
+                    "{option} waits for input from the terminal. If it asks for a password, put that into a file or an environment variable."
+                )));
+            }
+            if let Err(error) = timer.pause(POLL_INTERVAL)
+                && timer.since(*interrupted.get_or_insert_with(|| timer.now())) >= grace
+            {
+                return Err(error);
+            }
         };
         // What it has left running, such as a database, is the user's.
         group.0 = None;

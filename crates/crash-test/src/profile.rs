@@ -30,6 +30,10 @@ pub struct Profile {
     pub is_streams: bool,
     /// The topics whose writes get faults.
     pub written: Vec<String>,
+    /// The topics that it writes only when it starts, whatever the input is.
+    pub unrelated: Vec<String>,
+    /// True for the second attempt at a fault that found no write after the first wave.
+    pub skips_warm_up: bool,
     /// The longest time from its start until it has fetched.
     pub startup: Duration,
     /// The longest time for which it had input and committed nothing.

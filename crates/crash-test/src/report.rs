@@ -172,6 +172,13 @@ pub fn introduction(input: &str, expectation: &Expectation, profile: &Profile) -
         let _ =
             writeln!(text, "Not compared, because they differ between runs: {}.", listed(varying));
     }
+    if !profile.unrelated.is_empty() {
+        let topics = profile.unrelated.join(", ");
+        let _ = writeln!(
+            text,
+            "Not compared, because the service writes there only when it starts: {topics}."
+        );
+    }
     if profile.commit_delay > SLOW_COMMITS {
         let setting = if profile.is_streams || profile.commit_delay > 5 * SLOW_COMMITS {
             "commit.interval.ms"

@@ -174,17 +174,18 @@ impl Session<'_> {
                 has_fired = run.has_fired;
                 judged
             });
-            self.profile = profile.clone();
             (judged, has_fired)
         };
         let judged = match attempt() {
-            // On a busy machine a client can hang while it starts. That says nothing about the fault.
+            // On a busy machine a client can hang while it starts. That says nothing about the fault. A fault
+            // that has not fired also gets another attempt.
             (Err(Error::Unjudged(_)), false) => {
                 std::fs::remove_dir_all(&directory)?;
                 attempt().0
             }
             (judged, _) => judged,
         };
+        self.profile = profile;
         let mut finding = match judged {
             Err(Error::Unjudged(reason)) => Finding {
                 evidence: vec![reason],

@@ -100,6 +100,8 @@ pub struct Watch {
     pub logs: SortedMap<TopicPartition, Log>,
     /// The records that it has written to topics that may have results.
     pub records: SortedMap<String, Vec<Item>>,
+    /// The topic of the latest of those records.
+    pub last_written: Option<String>,
     inputs: SortedSet<String>,
     ignored: Vec<String>,
     decoders: SortedMap<String, Option<Decoder<'static>>>,
@@ -265,6 +267,7 @@ impl Watch {
                 MAX_BYTES >> 20
             )));
         }
+        self.last_written = Some(topic.clone());
         self.records.entry(topic).or_default().push(item);
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use ottla_types::{SortedMap, SortedSet};
 
-use super::item::{Item, name_of};
+use super::item::{Fields, Item, name_of};
 use super::{Expectation, Expected, Mode, Results, Source, compared_items};
 
 /// The rules say what a run may have besides the expected results.
@@ -38,12 +38,12 @@ impl Difference {
     }
 }
 
-/// Returns true if a topic's name says that it is for records that have failed.
+/// Returns true if a topic's name says that it is for records that have failed. Words such as `rejected` and
+/// `failed` do not count, because they also name ordinary events.
 pub fn looks_like_dead_letters(topic: &str) -> bool {
     let name = topic.to_ascii_lowercase();
-    ["dlq", "dlt", "dead", "retry", "error", "fail", "reject", "invalid"]
-        .iter()
-        .any(|it| name.contains(it))
+    let words = ["dlq", "dlt", "dead", "deadletter", "deadletters", "retry", "error", "errors"];
+    name.split(|it: char| !it.is_alphabetic()).any(|word| words.contains(&word))
 }
 
 impl Expectation {
@@ -63,14 +63,42 @@ impl Expectation {
         };
         dead_letters.extend(difference.unexpected.extract_if(.., is_parked).map(|(_, item)| item));
         difference.dead_letters = dead_letters.len();
-        if rules.has_bad_record {
-            if difference.missing.is_empty() {
-                difference.unexpected.clear();
-            }
-        } else if !difference.missing.is_empty() {
+        if !rules.has_bad_record && !difference.missing.is_empty() {
             self.account_for(&dead_letters, &mut difference);
         }
+        if difference.is_complete() {
+            for (source, found) in results {
+                if let Some(totals) = self.sources.get(source).and_then(|it| it.totals.as_ref()) {
+                    totals.compare(source, found, rules, &mut difference);
+                }
+            }
+        }
+        if rules.has_bad_record {
+            self.allow_for_a_bad_record(&mut difference);
+        }
         difference
+    }
+
+    /// A service may process a bad record like any other, which adds a result or raises a count by one.
+    fn allow_for_a_bad_record(&self, difference: &mut Difference) {
+        let Difference { missing, unexpected, .. } = difference;
+        let has_counted_it = |(source, item): &(Source, Item)| {
+            let (compared, before) = (&self.sources[source].fields.compared, item.fields());
+            unexpected.iter().filter(|it| it.0 == *source).map(|it| it.1.fields()).any(|after| {
+                let number = |fields: &Fields, path: &str| fields.get(path)?.parse::<i64>().ok();
+                let mut changed = compared.iter().filter(|it| before.get(*it) != after.get(*it));
+                let is_one_more = |path: &String| {
+                    number(&before, path)
+                        .and_then(|it| it.checked_add(1))
+                        .is_some_and(|it| Some(it) == number(&after, path))
+                };
+                changed.next().is_some_and(is_one_more) && changed.next().is_none()
+            })
+        };
+        if missing.is_empty() || missing.len() == 1 && has_counted_it(&missing[0]) {
+            missing.clear();
+            unexpected.clear();
+        }
     }
 
     /// Takes the results that the dead letters stand for off the list of missing ones.
@@ -81,7 +109,7 @@ impl Expectation {
         let words_of_value = |it: &Item| Item { key: None, value: it.value.clone() }.words();
         let input =
             Vec::from_iter(self.input.iter().map(words_of_value).filter(|it| !it.is_empty()));
-        let letters = Vec::from_iter(dead_letters.iter().map(Item::words));
+        let letters = Vec::from_iter(dead_letters.iter().map(Item::words_with_base64));
         // A record that passes through retry topics is still one record.
         let mut seen = SortedSet::new();
         let originals = letters.iter().map(|letter| {
@@ -131,10 +159,17 @@ impl Expectation {
         difference: &'d Difference,
         (source, found): &(Source, Item),
     ) -> Option<(&'d Item, SortedSet<String>)> {
-        let (compared, found) = (&self.sources.get(source)?.fields.compared, found.fields());
+        let (expected, found) = (self.sources.get(source)?, found.fields());
+        let totals = expected.totals.iter().flat_map(|it| &it.fields.compared);
+        let compared = SortedSet::from_iter(expected.fields.compared.iter().chain(totals));
         let others = difference.missing.iter().filter(|it| it.0 == *source).map(|(_, item)| {
             let fields = item.fields();
-            (item, Vec::from_iter(compared.iter().filter(|it| fields.get(*it) != found.get(*it))))
+            (
+                item,
+                Vec::from_iter(
+                    compared.iter().copied().filter(|it| fields.get(*it) != found.get(*it)),
+                ),
+            )
         });
         let (item, paths) = others
             .min_by_key(|(_, paths)| (paths.len(), paths.iter().any(|it| it.starts_with("key"))))?;

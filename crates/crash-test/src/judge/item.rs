@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use ottla_formats::escape::visible;
 use ottla_types::{SortedMap, SortedSet};
 use serde_json::Value;
@@ -22,8 +24,22 @@ pub struct Item {
 pub type Fields = SortedMap<String, String>;
 
 impl Item {
-    /// Returns the item for a line of `--results`, unless the line only decorates a table.
-    pub fn of_line(line: &str) -> Option<Self> {
+    /// Returns the items in the output of `--results`. They are its lines, unless it is one JSON document as from
+    /// a web service: an array, or an object with one array or none.
+    pub fn of_output(text: &str) -> Vec<Self> {
+        let of_json = |json: &Value| Self { key: None, value: Some(json.to_string()) };
+        let Some(document) = structure(text) else {
+            return text.lines().filter_map(Self::of_line).collect();
+        };
+        let members = document.as_object().into_iter().flat_map(|it| it.values());
+        match Vec::from_iter(members.chain([&document]).filter_map(Value::as_array))[..] {
+            [elements] => elements.iter().map(of_json).collect(),
+            _ => vec![of_json(&document)],
+        }
+    }
+
+    /// Returns the item for a line, unless the line only decorates a table.
+    fn of_line(line: &str) -> Option<Self> {
         let line = line.trim();
         let footer = line.strip_prefix('(').and_then(|it| it.split_once(' '));
         let is_row_count = footer
@@ -60,6 +76,17 @@ impl Item {
         };
         remove("value", &mut json, paths);
         Self { key: self.key.clone(), value: Some(json.to_string()) }
+    }
+
+    /// Returns the [`Self::words`], and those of fields in base64, which is how Go and Jackson write bytes.
+    pub fn words_with_base64(&self) -> SortedSet<String> {
+        let decoded = self
+            .fields()
+            .into_values()
+            .filter_map(|it| String::from_utf8(STANDARD.decode(it).ok()?).ok());
+        let mut words = self.words();
+        words.extend(decoded.flat_map(|text| Self { key: None, value: Some(text) }.words()));
+        words
     }
 
     /// Returns the words and numbers of the key and the value, in lower case.
@@ -126,7 +153,18 @@ fn columns(text: &str) -> Vec<&str> {
 fn add_text(path: &str, text: &str, fields: &mut Fields) {
     match structure(text) {
         Some(json) => add_json(path, &json, fields),
-        None => drop(fields.insert(path.to_owned(), text.to_owned())),
+        None => drop(fields.insert(path.to_owned(), rounded(text))),
+    }
+}
+
+/// Rounds a fraction to twelve digits, because the last digits of a sum depend on the order of its terms.
+fn rounded(text: &str) -> String {
+    match text.parse::<f64>() {
+        Ok(number) if text.contains('.') && number.abs() < 1e-9 => "0".to_owned(),
+        Ok(number) if text.contains('.') => {
+            format!("{number:.11e}").parse().unwrap_or(number).to_string()
+        }
+        _ => text.to_owned(),
     }
 }
 
@@ -160,6 +198,6 @@ fn add_json(path: &str, json: &Value, fields: &mut Fields) {
         }
         // An envelope often has its payload as JSON in a string.
         Value::String(text) => add_text(path, text, fields),
-        other => drop(fields.insert(path.to_owned(), other.to_string())),
+        other => drop(fields.insert(path.to_owned(), rounded(&other.to_string()))),
     }
 }

@@ -17,7 +17,7 @@ use ottla_types::{SortedMap, SortedSet};
 
 pub use self::difference::{Difference, Rules, looks_like_dead_letters};
 use self::item::{Fields, Item, name_of};
-use self::stable_fields::{Selection, hash_of, last_name};
+use self::stable_fields::{Selection, hash_of, is_serial, last_name};
 
 /// A smaller number that differs between runs is taken for a count or a sum, and a larger one for a time or an id.
 const SMALL_NUMBER: f64 = 1e9;
@@ -98,6 +98,8 @@ pub struct Expected {
     /// The results that are compared.
     pub items: Vec<Item>,
     fields: Selection,
+    /// This compares the last value of each key too, if the records have running totals.
+    totals: Option<Box<Self>>,
 }
 
 /// An expectation is what a service produces without faults.
@@ -168,10 +170,37 @@ impl Expected {
         };
         let compared = all.fields.compared.len();
         // The updates of an aggregation can differ although their number is the same by chance.
-        all.checked(source).or_else(|reason| match with(Mode::Last) {
-            Ok(last) if last.fields.compared.len() > compared => last.checked(source),
-            _ => Err(reason),
-        })
+        match (all.checked(source), with(Mode::Last)) {
+            (Ok(all), Ok(last)) => Ok(all.with_totals(last)),
+            (Err(_), Ok(last)) if last.fields.compared.len() > compared => last.checked(source),
+            (all, _) => all,
+        }
+    }
+
+    /// Adds the running totals. Their values depend on the order of the records, but the last one of each key
+    /// does not.
+    fn with_totals(mut self, mut last: Self) -> Self {
+        let split = Vec::from_iter(self.items.iter().map(Item::fields));
+        // A duration can be the same in the last records by chance, but does not change with every record.
+        let is_total = |path: &String| {
+            let values = Vec::from_iter(split.iter().filter_map(|it| it.get(path)));
+            let steps =
+                self.items.iter().map(|it| &it.key).zip(split.iter().map(|it| it.get(path)));
+            is_amount(&split, path)
+                && SortedSet::from_iter(steps).len() * 10 >= split.len() * 9
+                && !is_serial(values)
+        };
+        let totals = Vec::from_iter(
+            self.fields
+                .varying
+                .extract_if(.., |it| last.fields.compared.contains(it) && is_total(it)),
+        );
+        if !totals.is_empty() {
+            last.fields.compared.retain(|it| it.starts_with("key") || totals.contains(it));
+            last.fields.optional.clear();
+            self.totals = Some(Box::new(last));
+        }
+        self
     }
 
     fn select(
@@ -207,17 +236,13 @@ impl Expected {
         let split =
             [&first, &second].map(|items| Vec::from_iter(items.iter().map(|it| it.fields())));
         let fields = stable_fields::select([&split[0], &split[1]], context);
-        Ok(Self { mode, items: first.into_iter().cloned().collect(), fields })
+        Ok(Self { mode, items: first.into_iter().cloned().collect(), fields, totals: None })
     }
 
     /// Refuses if the fields that remain could hide a lost or wrong result.
     fn checked(self, source: &Source) -> Result<Self, String> {
         let split = Vec::from_iter(self.items.iter().map(Item::fields));
         let varying = listed(self.fields.varying.iter().map(|it| name_of(it)).collect());
-        let is_amount = |path: &&String| {
-            let mut values = split.iter().filter_map(|it| it.get(*path));
-            values.all(|it| it.parse::<f64>().is_ok_and(|it| it.abs() < SMALL_NUMBER))
-        };
         let is_key = |path: &&String| path.starts_with("key");
         let mut counts = SortedMap::<u64, usize>::new();
         for fields in &split {
@@ -225,7 +250,7 @@ impl Expected {
         }
         let alike = split.iter().zip(&self.items).filter(|(it, _)| counts[&self.identity(it)] > 1);
         let alike = Vec::from_iter(alike.map(|(_, item)| item));
-        let doubt = self.fields.varying.iter().find(|path| is_key(path) || is_amount(path));
+        let doubt = self.fields.varying.iter().find(|path| is_key(path) || is_amount(&split, path));
         if let (Mode::Last, Some(path)) = (self.mode, doubt) {
             let name = item::shortened(&name_of(path));
             Err(format!(
@@ -233,7 +258,7 @@ impl Expected {
             ))
         } else if self.fields.compared.is_empty() {
             Err(format!(
-                "The two runs without faults agree in no field of {source}. These differ: {varying}."
+                "The two runs without faults agree in no field of {source}, apart from any that --ignore names."
             ))
         } else if alike.len() * 4 > self.items.len() {
             let without = if varying.is_empty() {
@@ -259,6 +284,11 @@ impl Expected {
             self.fields.optional.iter().for_each(|path| fields.contains_key(path).hash(hasher));
         })
     }
+}
+
+fn is_amount(items: &[Fields], path: &str) -> bool {
+    let mut values = items.iter().filter_map(|it| it.get(path));
+    values.all(|it| it.parse::<f64>().is_ok_and(|it| it.abs() < SMALL_NUMBER))
 }
 
 /// Returns all items, or the last one of each key that has not been deleted.

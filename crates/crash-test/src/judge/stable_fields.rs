@@ -64,7 +64,7 @@ pub fn select(runs: [&[Fields]; 2], context: &Context) -> Selection {
     for first in 1..columns.len() {
         if !best.contains(&first) {
             let other = grow(&columns, first);
-            if other.len() > best.len() {
+            if merit(&columns, &other) > merit(&columns, &best) {
                 best = other;
             }
         }
@@ -112,7 +112,7 @@ pub fn last_name(path: &str) -> String {
 }
 
 /// Returns true if the values end in consecutive numbers, as `7` and `8` or `INV-007` and `INV-008` do.
-fn is_serial(values: Vec<&String>) -> bool {
+pub fn is_serial(values: Vec<&String>) -> bool {
     let number = |text: &&String| {
         let digits = text.len() - text.trim_end_matches(|it: char| it.is_ascii_digit()).len();
         text[text.len() - digits..].parse::<u64>().ok()
@@ -153,21 +153,29 @@ fn grow(columns: &[Column<'_>], first: usize) -> Vec<usize> {
     chosen
 }
 
+/// Returns the number of different results if only these columns count.
+fn distinct(columns: &[Column<'_>], indexes: &[usize]) -> usize {
+    let Some((first, rest)) = indexes.split_first() else { return 0 };
+    let start = columns[*first].hashes.clone();
+    let [rows, _] = rest.iter().fold(start, |rows, index| joined(&rows, &columns[*index].hashes));
+    SortedSet::from_iter(rows).len()
+}
+
+/// Of two sets of the same size, the one that tells more results apart is better. That does not hold for a
+/// single field, because a serial number agrees with itself.
+fn merit(columns: &[Column<'_>], indexes: &[usize]) -> (usize, usize) {
+    let informative = indexes.iter().filter(|index| distinct(columns, &[**index]) > 1);
+    (indexes.len(), if informative.count() > 1 { distinct(columns, indexes) } else { 0 })
+}
+
 /// With one partition, both runs see the input in the same order, so a serial number agrees with everything.
 /// It is left out unless the other fields need it to tell the results apart.
 fn drop_serial_numbers(columns: &[Column<'_>], chosen: &mut Vec<usize>) {
-    let distinct = |indexes: &[usize]| {
-        let Some((first, rest)) = indexes.split_first() else { return 0 };
-        let start = columns[*first].hashes.clone();
-        let [rows, _] =
-            rest.iter().fold(start, |rows, index| joined(&rows, &columns[*index].hashes));
-        SortedSet::from_iter(rows).len()
-    };
-    let all = distinct(chosen);
+    let all = distinct(columns, chosen);
     for (index, column) in columns.iter().enumerate().rev() {
         if column.is_serial && !column.is_in_input {
             let rest = Vec::from_iter(chosen.iter().copied().filter(|it| *it != index));
-            if distinct(&rest) == all {
+            if distinct(columns, &rest) == all {
                 *chosen = rest;
             }
         }

@@ -27,7 +27,7 @@ fn topic(name: &str, items: Vec<Item>) -> Results {
 }
 
 fn lines(text: &str) -> Results {
-    Results::from([(Source::Lines, text.lines().filter_map(Item::of_line).collect())])
+    Results::from([(Source::Lines, Item::of_output(text))])
 }
 
 fn shuffled(mut ids: Vec<u64>, dice: &Random) -> Vec<u64> {
@@ -150,6 +150,8 @@ fn a_dead_letter_accounts_only_for_its_own_record() {
     let wrapped = record("k", json!({"error": "refused", "record": order(7).value}));
     assert_eq!(judge(&[7], vec![order(7)], Rules::default()), 0);
     assert_eq!(judge(&[7], vec![wrapped], Rules::default()), 0);
+    let encoded = record("k", json!({"payload": "eyJjZW50cyI6MTA0OSwib3JkZXIiOjd9"}));
+    assert_eq!(judge(&[7], vec![encoded], Rules::default()), 0);
     assert_eq!(judge(&[7], vec![record("k", json!({"order": 7}))], Rules::default()), 0);
     assert_eq!(judge(&[7], vec![record("k", "the write has failed")], Rules::default()), 1);
     assert_eq!(judge(&[7], vec![order(8)], Rules::default()), 1);
@@ -168,6 +170,81 @@ fn two_events_for_each_record_differ_in_the_fields_that_they_have() {
     let items = found.values_mut().next().unwrap();
     items[1] = items[0].clone();
     assert_eq!(Outcome::of(&expectation.compare(&found, Rules::default())), Outcome::Lost);
+}
+
+#[test]
+fn a_running_total_is_compared_beside_the_records_that_carry_it() {
+    let run = |ids: &[u64], restart: usize| {
+        let mut sums = [0; 5];
+        let items = ids.iter().enumerate().map(|(index, id)| {
+            if index == restart {
+                sums = [0; 5];
+            }
+            sums[*id as usize % 5] += 100 + id;
+            record(
+                id % 5,
+                json!({"last": id, "total": sums[*id as usize % 5], "ms": u8::from(index == 0)}),
+            )
+        });
+        topic("totals", items.collect())
+    };
+    each_seed(50, |seed| {
+        let dice = Random::from_seed(seed);
+        let ids = || shuffled(Vec::from_iter(1..=30), &dice);
+        let (first, mut second) = (ids(), ids());
+        // The two runs begin in different partitions.
+        if first[0] == second[0] {
+            second.reverse();
+        }
+        let expectation =
+            Expectation::learn([&run(&first, 0), &run(&second, 0)], &context(30)).unwrap();
+        let outcome =
+            |restart| Outcome::of(&expectation.compare(&run(&ids(), restart), Rules::default()));
+        assert_eq!((outcome(0), outcome(10)), (Outcome::Ok, Outcome::Wrong));
+    });
+}
+
+#[test]
+fn the_output_of_a_query_is_judged_by_its_meaning() {
+    for (first, second, found, rules, outcome) in [
+        ("oil|590.41", "oil|590.4100000000001", "oil|590.4099999999999", EXACTLY_ONCE, Outcome::Ok),
+        ("oil|590.41", "oil|590.4100000000001", "oil|590.42", EXACTLY_ONCE, Outcome::Wrong),
+        (
+            r#"[{"a":5},{"a":9}]"#,
+            r#"[{"a":9},{"a":5}]"#,
+            "[{\"a\":9},\n{\"a\":5}]",
+            EXACTLY_ONCE,
+            Outcome::Ok,
+        ),
+        (
+            r#"{"rows":[5,9]}"#,
+            r#"{"rows":[9,5]}"#,
+            r#"{"rows":[5,9,9]}"#,
+            EXACTLY_ONCE,
+            Outcome::Duplicated,
+        ),
+        ("36", "36", "37", BAD_RECORD, Outcome::Ok),
+        ("36", "36", "35", BAD_RECORD, Outcome::Wrong),
+        ("36", "36", "37", EXACTLY_ONCE, Outcome::Wrong),
+    ] {
+        let expectation =
+            Expectation::learn([&lines(first), &lines(second)], &context(36)).unwrap();
+        assert_eq!(Outcome::of(&expectation.compare(&lines(found), rules)), outcome, "{found}");
+    }
+}
+
+#[test]
+fn ordinary_events_are_no_dead_letters() {
+    assert!(
+        ["orders.DLT", "orders-retry-0", "dead_letters", "errors"]
+            .into_iter()
+            .all(looks_like_dead_letters)
+    );
+    assert!(
+        !["orders-rejected", "payment-failed", "deadlines"]
+            .into_iter()
+            .any(looks_like_dead_letters)
+    );
 }
 
 #[test]

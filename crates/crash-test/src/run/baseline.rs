@@ -25,8 +25,13 @@ impl Run<'_> {
     pub fn first_baseline(&mut self, guard: &mut LinesGuard) -> Result<Results, Error> {
         self.supervisor.is_faultless = true;
         self.begin(guard, Duration::from_millis(500))?;
+        let at_start = self.watch.records.clone();
         self.feed(&self.setting.input.all())?;
         self.await_silence(&|_| false)?;
+        // Each restart would add an event such as "started", which is no duplicate.
+        let unrelated =
+            self.watch.records.take_where(|topic, items| at_start.get(topic) == Some(items));
+        self.profile.unrelated = unrelated.into_iter().map(|(topic, _)| topic).collect();
         if let Some(reason) = self.why_no_results() {
             return Err(Error::Unjudged(reason));
         }
@@ -111,7 +116,14 @@ impl Run<'_> {
             } else if self.supervisor.keeps_exiting() {
                 return Err(Error::Unjudged("The service keeps exiting without a fault, before it has read and committed its input.".to_owned()));
             } else if self.times.result > self.times.progress + SETTLE_TIMEOUT.max(3 * needed) {
-                return Err(Error::Unjudged("The service never settles: its results go on changing without new input. If it writes heartbeats or metrics to a topic, leave that out with --ignore-topic.".to_owned()));
+                let source = self.watch.last_written.as_deref().filter(|_| {
+                    self.watch.records.len() > 1 || self.setting.options.results.is_some()
+                });
+                let advice = source.map(|it| format!(" Its last record went to {it}. If that topic has heartbeats or metrics, pass --ignore-topic {it}."));
+                return Err(Error::Unjudged(format!(
+                    "The service never settles: its results go on changing without new input.{}",
+                    advice.unwrap_or_default()
+                )));
             }
         }
         if self.is_fetched() || self.is_committed() {

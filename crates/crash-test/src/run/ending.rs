@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{LinesGuard, Run};
 use crate::Error;
-use crate::faults::{Action, Fault};
+use crate::faults::{Action, Fault, Moment};
 use crate::input::WAVES;
 use crate::judge::{Difference, Expectation, Rules};
 use crate::report::{Finding, Outcome};
@@ -23,9 +23,7 @@ impl Run<'_> {
         expectation: &Expectation,
     ) -> Result<Finding, Error> {
         self.begin(guard, Duration::from_millis(100))?;
-        let Some(blow) = self.inject(fault.action)? else {
-            return Err(Error::Unjudged("The fault did not fire, because the service never sent the request that it waits for. Use an input in which most records have results.".to_owned()));
-        };
+        let Some(blow) = self.inject(fault.action)? else { return Err(self.missed(fault)) };
         self.has_fired = true;
         let is_reading = |run: &mut Self| {
             run.supervisor.has_finished() && run.caught_up_since().is_some()
@@ -40,6 +38,15 @@ impl Run<'_> {
         };
         let (difference, is_stuck) = self.await_end(expectation, rules)?;
         let mut outcome = if is_stuck { Outcome::StuckForGood } else { Outcome::of(&difference) };
+        if outcome == Outcome::Ok && matches!(fault.action, Action::FailWrite { .. }) {
+            let rules = self.control.list("rules", "")?;
+            self.profile
+                .written
+                .retain(|topic| rules.iter().any(|it| it["topic"] == **topic && it["hits"] == 0));
+            if !self.profile.written.is_empty() {
+                return Err(self.missed(fault));
+            }
+        }
         let (evidence, fix) = self.explain(fault, &blow, outcome, &difference, expectation);
         let last_lines = if is_stuck { self.launcher.last_lines() } else { Vec::new() };
         if is_stuck && !self.supervisor.keeps_exiting() {
@@ -52,6 +59,21 @@ impl Run<'_> {
             }
         }
         Ok(Finding { outcome, difference, evidence, fix, last_lines, ..Finding::of(fault) })
+    }
+
+    /// Returns the error for a fault that has not fired, and prepares the profile for another attempt.
+    fn missed(&mut self, fault: &Fault) -> Error {
+        let is_of_writes =
+            matches!(fault.action, Action::FailWrite { .. } | Action::Kill(Moment::DuringWrite));
+        (self.has_fired, self.profile.skips_warm_up) = (false, is_of_writes);
+        let request = if is_of_writes {
+            format!("a write to {}", self.profile.written.join(" or "))
+        } else {
+            "a request".to_owned()
+        };
+        Error::Unjudged(format!(
+            "The fault did not fire, because it waited in vain for {request}. Use an input in which more records have results."
+        ))
     }
 
     /// Waits until the results are final. Returns how they differ, and true if the service is stuck.

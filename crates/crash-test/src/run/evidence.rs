@@ -83,6 +83,13 @@ impl Run<'_> {
             evidence.extend(self.standstill());
         } else {
             evidence.extend(if has_too_much { repeated } else { skipped.or(repeated) });
+            if outcome == Outcome::Lost
+                && difference.dead_letters > 0
+                && !matches!(blow.action, Action::Insert(_))
+            {
+                let letters = counted(difference.dead_letters, "dead letter");
+                evidence.push(format!("The service wrote {letters}, but none has the input record of a missing result."));
+            }
             evidence.extend(examples(difference, expectation));
         }
         (evidence, fix)

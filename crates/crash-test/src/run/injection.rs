@@ -23,7 +23,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(10);
 impl Run<'_> {
     /// Feeds all waves but the last, and strikes. Returns what has happened, or `None` if the fault has not fired.
     pub(super) fn inject(&mut self, action: Action) -> Result<Option<Blow>, Error> {
-        if action != Action::Kill(Moment::BeforeFirstCommit) {
+        if action != Action::Kill(Moment::BeforeFirstCommit) && !self.profile.skips_warm_up {
             self.warm_up()?;
         }
         let before = self.watch.commits.clone();
@@ -113,12 +113,14 @@ impl Run<'_> {
         };
         let (fetched, has_rules) = (self.watch.fetched.clone(), !rules.is_empty());
         let has_fetched = |run: &Self| run.watch.fetched != fetched;
+        self.is_hurried = moment == Moment::AfterCommit;
         let is_reached = self.provoke(&|run| match moment {
             Moment::AfterCommit => Ok(run.watch.commits != before),
             Moment::BeforeFirstCommit => Ok(has_fetched(run)),
             _ if has_rules => has_hits(run),
             _ => Ok(has_fetched(run)),
         })?;
+        self.is_hurried = false;
         match moment {
             Moment::DuringWrite if is_reached => {
                 // A service that does not wait for its writes must get to its commit.
@@ -210,7 +212,7 @@ impl Run<'_> {
         // The user gets the database back even after Ctrl-C.
         let command = options.database_up.as_deref().unwrap_or_default();
         self.launcher
-            .shell("--database-up", command, &self.setting.timer.uninterrupted())?
+            .clean_up("--database-up", command, self.setting.timer)?
             .map_err(Error::Unjudged)?;
         self.launcher.note("The database is back.");
         outage

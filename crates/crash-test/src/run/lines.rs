@@ -68,7 +68,7 @@ impl Run<'_> {
         // The query must leave the service most of the machine.
         self.lines.next_read = self.now() + MIN_INTERVAL.max(2 * self.since(start));
         Ok(output.map(|text| {
-            let items = Vec::from_iter(text.lines().filter_map(Item::of_line));
+            let items = Item::of_output(&text);
             // A query without ORDER BY can return the same rows in another order.
             let sorted = |items: &[Item]| {
                 (items.len(), SortedSet::from_iter(items.iter().map(|it| it.value.clone())))

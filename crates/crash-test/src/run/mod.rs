@@ -28,8 +28,10 @@ use crate::profile::Profile;
 use crate::watch::Watch;
 use crate::{Error, Options};
 
-/// The broker is asked this often, and less often once nothing has happened for a second.
+/// The broker is asked this often. It is asked more often for a kill that must follow a commit at once, and less
+/// often once nothing has happened for a second.
 const TICK: Duration = Duration::from_millis(20);
+const HURRIED_TICK: Duration = Duration::from_millis(1);
 const SLOW_TICK: Duration = Duration::from_millis(100);
 /// A service may take this long until it fetches, because its command can include a build.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -73,8 +75,9 @@ pub struct Run<'s> {
     setting: Setting<'s>,
     /// A run without faults adds to it.
     pub profile: Profile,
-    /// True once the run's fault has fired.
+    /// True once the run's fault has fired everywhere.
     pub has_fired: bool,
+    is_hurried: bool,
     supervisor: Supervisor,
     /// It starts the run's processes, and has the service's log.
     pub launcher: Launcher,
@@ -96,7 +99,11 @@ impl<'s> Run<'s> {
         directory: &Path,
     ) -> Result<Self, Error> {
         let inputs = setting.input.topics().into_iter().map(str::to_owned).collect();
-        let mut watch = Watch::new(&mut control, inputs, setting.options.ignore_topic.clone())?;
+        let mut watch = Watch::new(
+            &mut control,
+            inputs,
+            [&setting.options.ignore_topic[..], &profile.unrelated].concat(),
+        )?;
         // A commit whose response is delayed is not in the list of requests yet.
         watch.committers.extend(profile.committed.iter().map(|it| it.0.clone()));
         let launcher = Launcher::new(directory, control.broker.variables.clone())?;
@@ -105,6 +112,7 @@ impl<'s> Run<'s> {
             setting,
             profile,
             has_fired: false,
+            is_hurried: false,
             supervisor,
             launcher,
             watch,
@@ -128,7 +136,8 @@ impl<'s> Run<'s> {
     fn tick(&mut self) -> Result<(), Error> {
         let is_idle = self.since(self.times.progress.max(self.times.result).max(self.times.lookup))
             > Duration::from_secs(1);
-        self.setting.timer.pause(if is_idle { SLOW_TICK } else { TICK })?;
+        let tick = if is_idle { SLOW_TICK } else { TICK };
+        self.setting.timer.pause(if self.is_hurried { HURRIED_TICK } else { tick })?;
         (self.setting.on_tick)();
         // What the service did before it ended must be known when its end is judged.
         let exit = self.supervisor.exit_status()?;

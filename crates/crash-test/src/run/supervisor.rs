@@ -125,8 +125,7 @@ impl Run<'_> {
         let Some(mut group) = self.supervisor.group.take() else { return Ok(()) };
         if let Some(command) = &self.setting.options.kill {
             let was_running = !group.has_ended();
-            let killed =
-                self.launcher.shell("--kill", command, &self.setting.timer.uninterrupted())?;
+            let killed = self.launcher.clean_up("--kill", command, self.setting.timer)?;
             if let (Err(reason), true) = (killed, was_running) {
                 return Err(Error::Unjudged(reason));
             }
