@@ -137,14 +137,21 @@ impl Watch {
             self.open_transactions =
                 open.iter().map(|it| it.1.transactional_id.to_string()).collect();
         }
+        news.commit = self.read_commits(control)?;
+        news.result = self.read_records(control)?;
+        Ok(news)
+    }
+
+    /// Looks only at the committed offsets. Returns true if one has advanced.
+    pub fn read_commits(&mut self, control: &mut Control) -> Result<bool, Error> {
+        let mut has_advanced = false;
         for group in &self.committers {
             for (partition, committed) in groups::committed(&mut control.client, group)? {
                 let before = self.commits.insert((group.clone(), partition), committed.offset);
-                news.commit |= before.is_none_or(|before| before < committed.offset);
+                has_advanced |= before.is_none_or(|before| before < committed.offset);
             }
         }
-        news.result = self.read_records(control)?;
-        Ok(news)
+        Ok(has_advanced)
     }
 
     /// Returns true if the request was a lookup.

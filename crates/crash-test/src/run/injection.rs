@@ -15,6 +15,7 @@ use crate::watch::Commits;
 const STEP: Duration = Duration::from_millis(200);
 /// A commit's response waits this long, which is enough to notice the commit and kill the service.
 const COMMIT_DELAY_MS: u64 = 1000;
+const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 const BROKER_OUTAGE: Duration = Duration::from_secs(1);
 const DATABASE_OUTAGE: Duration = Duration::from_secs(2);
 /// Docker gives a container this long between SIGTERM and SIGKILL.
@@ -113,14 +114,15 @@ impl Run<'_> {
         };
         let (fetched, has_rules) = (self.watch.fetched.clone(), !rules.is_empty());
         let has_fetched = |run: &Self| run.watch.fetched != fetched;
-        self.is_hurried = moment == Moment::AfterCommit;
+        if moment == Moment::AfterCommit && self.catch_commit()? {
+            return Ok(Some(rules));
+        }
         let is_reached = self.provoke(&|run| match moment {
             Moment::AfterCommit => Ok(run.watch.commits != before),
             Moment::BeforeFirstCommit => Ok(has_fetched(run)),
             _ if has_rules => has_hits(run),
             _ => Ok(has_fetched(run)),
         })?;
-        self.is_hurried = false;
         match moment {
             Moment::DuringWrite if is_reached => {
                 // A service that does not wait for its writes must get to its commit.
@@ -131,6 +133,22 @@ impl Run<'_> {
             _ => {}
         }
         Ok(is_reached.then_some(rules))
+    }
+
+    /// Feeds a wave, and returns true as soon as the service commits. It looks at nothing else meanwhile, because
+    /// work that a service has left to another thread can be done within milliseconds.
+    fn catch_commit(&mut self) -> Result<bool, Error> {
+        self.look()?;
+        self.feed_waves_before(self.wave + 1)?;
+        let start = self.now();
+        while self.since(start) < self.profile.commit_window() {
+            if self.watch.read_commits(&mut self.control)? {
+                return Ok(true);
+            }
+            self.setting.timer.pause(COMMIT_POLL_INTERVAL)?;
+            (self.setting.on_tick)();
+        }
+        Ok(false)
     }
 
     fn kill_at(&mut self, moment: Moment) -> Result<bool, Error> {

@@ -28,10 +28,8 @@ use crate::profile::Profile;
 use crate::watch::Watch;
 use crate::{Error, Options};
 
-/// The broker is asked this often. It is asked more often for a kill that must follow a commit at once, and less
-/// often once nothing has happened for a second.
+/// The broker is asked this often, and less often once nothing has happened for a second.
 const TICK: Duration = Duration::from_millis(20);
-const HURRIED_TICK: Duration = Duration::from_millis(1);
 const SLOW_TICK: Duration = Duration::from_millis(100);
 /// A service may take this long until it fetches, because its command can include a build.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -77,7 +75,6 @@ pub struct Run<'s> {
     pub profile: Profile,
     /// True once the run's fault has fired everywhere.
     pub has_fired: bool,
-    is_hurried: bool,
     supervisor: Supervisor,
     /// It starts the run's processes, and has the service's log.
     pub launcher: Launcher,
@@ -112,7 +109,6 @@ impl<'s> Run<'s> {
             setting,
             profile,
             has_fired: false,
-            is_hurried: false,
             supervisor,
             launcher,
             watch,
@@ -136,8 +132,7 @@ impl<'s> Run<'s> {
     fn tick(&mut self) -> Result<(), Error> {
         let is_idle = self.since(self.times.progress.max(self.times.result).max(self.times.lookup))
             > Duration::from_secs(1);
-        let tick = if is_idle { SLOW_TICK } else { TICK };
-        self.setting.timer.pause(if self.is_hurried { HURRIED_TICK } else { tick })?;
+        self.setting.timer.pause(if is_idle { SLOW_TICK } else { TICK })?;
         (self.setting.on_tick)();
         // What the service did before it ended must be known when its end is judged.
         let exit = self.supervisor.exit_status()?;
@@ -226,7 +221,7 @@ impl<'s> Run<'s> {
         self.times.progress = now;
         self.times.uncommitted_since.get_or_insert(now);
         (self.times.fetched_since, self.times.committed_since) = (None, None);
-        self.look()
+        Ok(())
     }
 
     /// Feeds the waves before this one that have not been fed yet.
