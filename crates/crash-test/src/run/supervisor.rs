@@ -150,7 +150,8 @@ impl Run<'_> {
             waited = self.tick();
         }
         self.supervisor.group = Some(group);
-        waited.and(self.kill_service())
+        self.kill_service()?;
+        waited
     }
 
     /// Does at once what timeouts would do for a process that has died, which saves up to a minute.
