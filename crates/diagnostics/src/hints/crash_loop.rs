@@ -51,7 +51,10 @@ pub fn ending(change: &MemberChange, contact: Option<&MemberStatus>) -> Option<E
     })
 }
 
-/// Returns the group whose offset a client's first fetch continues from, if only one fits.
+/// Returns the group whose offset a client's first fetch continues from, if only one fits best.
+///
+/// Consumers of several groups can share a client id. A group fits better if no fetch has followed its
+/// answer yet, and then if it has committed this very offset, because one without a commit fits any.
 pub fn resumed(
     history: &Observations,
     now: Duration,
@@ -61,16 +64,24 @@ pub fn resumed(
 ) -> Option<Observation> {
     let all = history.of(&Subject::Reader(client.clone(), partition.clone())).iter().rev();
     let recent = all.take_while(|(time, _)| now.saturating_sub(*time) <= START_WINDOW);
-    let mut fitting = recent.filter_map(|(_, it)| match it {
-        Observation::ToldCommit { group, offset: told, .. } => {
-            told.is_none_or(|told| told == offset).then_some((group, told.is_some()))
+    let (mut fitting, mut is_unused) = (Vec::new(), true);
+    for (_, observation) in recent {
+        match observation {
+            Observation::Began { .. } => is_unused = false,
+            Observation::ToldCommit { group, offset: told, .. }
+                if told.is_none_or(|told| told == offset) =>
+            {
+                fitting.push(((is_unused, told.is_some()), group));
+            }
+            _ => {}
         }
-        _ => None,
-    });
-    let (group, is_committed) = fitting.next()?;
+    }
+    let &(best @ (_, is_committed), group) = fitting.iter().max_by_key(|it| it.0)?;
+    // Among answers that fetches have followed, nothing tells which consumer has reconnected.
+    let is_only = fitting.iter().all(|it| it.1 == group || best.0 && it.0 < best);
     let start = Start { partition: partition.clone(), offset, is_committed };
     let (group, client_id) = (Arc::clone(group), Arc::clone(&client.id));
-    fitting.all(|it| *it.0 == group).then_some(Observation::Resumed { group, client_id, start })
+    is_only.then_some(Observation::Resumed { group, client_id, start })
 }
 
 struct Attempt<'h> {
@@ -208,6 +219,43 @@ mod tests {
         assert_eq!(count(true, &thrice(Other)), None);
         assert_eq!(count(false, &thrice(DIED)), None);
         assert_eq!(count(false, &thrice(LeftAlone)), None);
+    }
+
+    #[test]
+    fn a_fetch_belongs_to_the_group_that_fits_best() {
+        // An event without a group is a first fetch.
+        let group_at_3 = |events: &[(&str, Option<i64>)]| {
+            let recorder = Recorder::new(BUDGET, ManualClock::starting_at(Timestamp(0)));
+            let (client, partition) =
+                (Client::new("rdkafka", [10, 0, 0, 1].into()), TopicPartition::new("t", 0));
+            for &(group, offset) in events {
+                let (client, partition, offset) =
+                    (client.clone(), partition.clone(), offset.map(Offset));
+                let (is_late, is_at_end) = (false, false);
+                let event = match group {
+                    "" => Observation::Began {
+                        client,
+                        partition,
+                        offset: Offset(0),
+                        is_late,
+                        is_at_end,
+                    },
+                    _ => Observation::ToldCommit { client, group: group.into(), partition, offset },
+                };
+                recorder.observe(event, |_, _, _| None);
+            }
+            match recorder.look_back(|all, now| resumed(all, now, &client, &partition, Offset(3))) {
+                Some(Observation::Resumed { group, .. }) => group.to_string(),
+                _ => String::new(),
+            }
+        };
+        let fetch = ("", None);
+        assert_eq!(group_at_3(&[("other", None), fetch, ("g", Some(3))]), "g");
+        assert_eq!(group_at_3(&[("other", Some(3)), fetch, ("g", None)]), "g");
+        assert_eq!(group_at_3(&[("g", Some(3)), ("other", None)]), "g");
+        assert_eq!(group_at_3(&[("other", None), ("g", None)]), "");
+        assert_eq!(group_at_3(&[("other", Some(3)), ("g", Some(3))]), "");
+        assert_eq!(group_at_3(&[("other", None), fetch, ("g", Some(3)), fetch]), "");
     }
 
     #[test]

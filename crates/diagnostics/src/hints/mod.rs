@@ -99,7 +99,8 @@ impl Hints {
             let (group, client_id) = (cut(group).into(), Arc::clone(&change.client_id));
             self.report(Observation::Ended { group, client_id, ending });
         }
-        self.report(Observation::MemberChanged { group: cut(group).into(), change });
+        let is_closed = contact.is_some_and(|it| it.closed.is_some());
+        self.report(Observation::MemberChanged { group: cut(group).into(), change, is_closed });
         self.watch_group(group);
     }
 

@@ -47,7 +47,9 @@ pub fn apply(observation: &Observation, history: &Observations, now: Duration) -
         Observation::Began { client, partition, offset, is_at_end, .. } => {
             past.skips_records(client, partition, *offset, *is_at_end)
         }
-        Observation::MemberChanged { group, change } => past.rebalances_often(group, change),
+        Observation::MemberChanged { group, change, is_closed } => {
+            past.rebalances_often(group, change, *is_closed)
+        }
         Observation::MemberIdle { group, client_id, topic, partitions, has_more_topics } => {
             Some(idle_member(group, client_id, topic, *partitions, *has_more_topics))
         }
@@ -219,7 +221,12 @@ impl Past<'_> {
         self.changes(group, REBALANCE_WINDOW).next().is_some_and(|it| it.1.has_others)
     }
 
-    fn rebalances_often(&self, group: &Arc<str>, change: &MemberChange) -> Option<Finding> {
+    fn rebalances_often(
+        &self,
+        group: &Arc<str>,
+        change: &MemberChange,
+        is_closed: bool,
+    ) -> Option<Finding> {
         // Tests that use one group in turn disturb nobody.
         let counts = |it: &MemberChange| it.cause != ChangeCause::Left || it.has_others;
         let (what, advice) = match change.cause {
@@ -232,6 +239,10 @@ impl Past<'_> {
             ChangeCause::TooSlow => {
                 ("did not poll in time", "Raise max.poll.interval.ms, or lower max.poll.records")
             }
+            ChangeCause::SessionExpired if is_closed => (
+                "lost their connections",
+                "They have crashed, were killed or were cut off, so look at their logs",
+            ),
             ChangeCause::SessionExpired => (
                 "stopped their heartbeats",
                 "If they were neither killed nor cut off, raise the session timeout (session.timeout.ms)",

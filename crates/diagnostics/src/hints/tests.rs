@@ -28,7 +28,7 @@ fn kinds(events: impl IntoIterator<Item = Observation>) -> Vec<&'static str> {
 
 fn changed(cause: ChangeCause, has_others: bool) -> Observation {
     let change = MemberChange { member: "a-1".into(), client_id: "a".into(), cause, has_others };
-    Observation::MemberChanged { group: "g".into(), change }
+    Observation::MemberChanged { group: "g".into(), change, is_closed: false }
 }
 
 #[test]
@@ -150,5 +150,21 @@ fn the_hint_about_too_few_replicas_has_the_command_that_lowers_the_minimum() {
         let text = recorder.observe(event, rules::apply).unwrap().text;
         let command = format!("ottla configs --alter {owner} --add-config min.insync.replicas=1");
         assert!(text.ends_with(&command), "{text}");
+    }
+}
+
+#[test]
+fn only_a_member_that_is_still_connected_is_told_to_raise_its_session_timeout() {
+    for has_closed in [false, true] {
+        let recorder = Recorder::new(BUDGET, ManualClock::starting_at(Timestamp(0)));
+        let hints = [ChangeCause::Joined, ChangeCause::SessionExpired].repeat(3).into_iter();
+        let mut hints = hints.filter_map(|cause| {
+            let mut event = changed(cause, false);
+            if let Observation::MemberChanged { is_closed, .. } = &mut event {
+                *is_closed = has_closed;
+            }
+            recorder.observe(event, rules::apply)
+        });
+        assert_eq!(hints.next().unwrap().text.contains("session.timeout.ms"), !has_closed);
     }
 }

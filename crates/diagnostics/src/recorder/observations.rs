@@ -134,6 +134,8 @@ pub enum Observation {
     MemberChanged {
         group: Arc<str>,
         change: MemberChange,
+        /// The member's connection had closed by then.
+        is_closed: bool,
     },
     /// A consumer of this group got records with its first fetch of a partition on a connection.
     Resumed {
@@ -308,7 +310,7 @@ impl Weigh for Observation {
                 client.id.weigh() + group.weigh() + partition.weigh()
             }
             Self::ToldEnd { client, .. } | Self::Began { client, .. } => client.id.weigh(),
-            Self::MemberChanged { group, change } => group.weigh() + change.client_id.weigh(),
+            Self::MemberChanged { group, change, .. } => group.weigh() + change.client_id.weigh(),
             Self::Resumed { group, client_id, start } => {
                 group.weigh() + client_id.weigh() + start.partition.weigh()
             }
