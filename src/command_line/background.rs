@@ -5,7 +5,7 @@
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Seek as _, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use clap::Args;
@@ -16,6 +16,7 @@ use ottla_storage::log::file_names::LOCK;
 use ottla_system::sys::clock::{sleep, within};
 use ottla_system::sys::os::children;
 use ottla_system::sys::os::lock_holder::LockHolder;
+use ottla_system::sys::signals::Signals;
 use ottla_types::Timestamp;
 use serde_json::Value;
 
@@ -42,11 +43,14 @@ pub fn detach(
     command.args((!as_json).then_some("--json"));
     command.args(std::env::args_os().skip(1).filter(|argument| argument != "--detach"));
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
-    let mut child = children::spawn_in_own_group(&mut command)?;
-    let mut line = String::new();
-    if let Some(output) = child.stdout.take() {
-        BufReader::new(output).read_line(&mut line)?;
-    }
+    let Some((mut child, line)) = first_line(&mut command)? else {
+        return Err(CommandError::Refused(format!(
+            "Interrupted. The broker goes on starting in the background, with its log in {}. To stop \
+             it, run `ottla stop --data-dir {}`.",
+            path.display(),
+            directory.display()
+        )));
+    };
     if line.is_empty() {
         let status = child.wait()?;
         print_problems(&path, start, err)?;
@@ -65,6 +69,29 @@ pub fn detach(
     }
     print_addresses(config, &ready, &path, out)?;
     Ok(0)
+}
+
+/// Starts the broker and waits for its first line. Returns `None` if a signal ends the wait.
+fn first_line(command: &mut Command) -> io::Result<Option<(Child, String)>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let result = runtime.block_on(async {
+        let mut signals = Signals::listen()?;
+        let mut child = children::spawn_in_own_group(command)?;
+        let reading = runtime.spawn_blocking(move || {
+            let mut line = String::new();
+            if let Some(output) = child.stdout.take() {
+                BufReader::new(output).read_line(&mut line)?;
+            }
+            Ok(Some((child, line)))
+        });
+        tokio::select! {
+            read = reading => read?,
+            _ = signals.wait() => Ok(None),
+        }
+    });
+    // The line may never come.
+    runtime.shutdown_background();
+    result
 }
 
 /// Empties the log, unless a broker is still writing to it. The new one then fails with its own error.
@@ -135,6 +162,12 @@ pub fn stop(arguments: StopArguments, out: &mut dyn Write) -> Result<u8, Command
     let directory = std::path::absolute(directory)?;
     let (lock, shown) = (directory.join(LOCK), directory.display());
     let holder = LockHolder::find(&lock).map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound if directory.join("node-1.properties").exists() => {
+            CommandError::Refused(format!(
+                "{shown} is the directory of an `ottla cluster`, which `ottla stop` does not stop. \
+                 Press Ctrl-C where the cluster runs, or send SIGTERM to the `ottla cluster` process."
+            ))
+        }
         // The broker that is meant may well be running, in another directory.
         io::ErrorKind::NotFound => CommandError::Refused(format!(
             "{shown} is not a broker's data directory. Run `ottla stop` where you started the \

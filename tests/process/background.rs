@@ -1,9 +1,12 @@
 //! `ottla --detach` and `ottla stop`.
 
 use std::fs::File;
+use std::net::TcpListener;
 use std::path::Path;
+use std::process::Stdio;
 
 use ottla_system::sys::os::files;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::tools::{Finished, finish, ottla};
@@ -46,4 +49,36 @@ fn another_program_with_the_lock_is_left_alone() {
     files::try_lock(&lock).unwrap();
     // A signal would end this test's own process.
     run(directory.path(), "stop --data-dir .").fails(1, "not Ottla");
+}
+
+#[test]
+fn the_directory_of_a_cluster_is_named_as_such() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = directory.path().join("node-1");
+    std::fs::create_dir(&node).unwrap();
+    std::fs::write(node.with_extension("properties"), "").unwrap();
+    run(directory.path(), "stop --data-dir .").fails(1, "`ottla cluster`");
+}
+
+#[test]
+fn an_interrupted_wait_says_that_the_broker_goes_on() {
+    let directory = tempfile::tempdir().unwrap();
+    let _cleanup = Cleanup(directory.path());
+    // The broker never gets ready, because its controller does not answer.
+    let controller = TcpListener::bind("127.0.0.1:0").unwrap();
+    let settings = format!(
+        "process.roles=broker\nnode.id=1\nlog.dirs=ottla-data\nlisteners=PLAINTEXT://127.0.0.1:0\n\
+         controller.listener.names=CONTROLLER\ncontroller.quorum.voters=2@{}\n",
+        controller.local_addr().unwrap()
+    );
+    std::fs::write(directory.path().join("node"), settings).unwrap();
+    run(directory.path(), "storage format -t GT-Z8kW7SACifGlBAMiA0w -c node").ok();
+    let mut command = ottla("--detach node");
+    let waiting = command.current_dir(&directory).stderr(Stdio::piped()).spawn().unwrap();
+    let _connection = controller.accept().unwrap();
+    kill_process(Pid::from_child(&waiting), Signal::INT).unwrap();
+    let output = waiting.wait_with_output().unwrap();
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && text.contains("`ottla stop"), "{text}");
+    assert!(run(directory.path(), "stop").ok().starts_with("Stopped the broker"));
 }
