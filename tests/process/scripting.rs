@@ -171,3 +171,11 @@ fn a_user_who_may_not_see_subjects_can_write_and_is_told_so() {
     let done = tools.run(&format!("produce t -X schema.registry.url=http://{address}"), "plain");
     assert!(done.code == Some(0) && done.err.contains("not compared"), "{done:?}");
 }
+
+#[test]
+fn blanks_are_part_of_a_key() {
+    let tools = Tools::start(&[]);
+    tools.run("produce t -K :", "k:1\n k :2\n").ok();
+    let values = |key| finish(tools.command("consume t -e -k").arg(key), "").ok();
+    assert_eq!([" k ", "k", "\"k\""].map(values), ["2\n", "1\n", "1\n"]);
+}

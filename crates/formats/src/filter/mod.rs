@@ -220,7 +220,7 @@ impl Filter {
 
     fn has_key(&self, record: &Record<'_>, decoded: Option<&[u8]>) -> bool {
         let Some(key) = &self.query.key else { return true };
-        let unquoted = unquoted(key.trim());
+        let unquoted = unquoted(key);
         let is_key = |it: &[u8]| it == key.as_bytes() || it == unquoted.as_bytes();
         let in_quotes = decoded.and_then(|it| it.strip_prefix(b"\"")?.strip_suffix(b"\""));
         [record.key, decoded, in_quotes].into_iter().flatten().any(is_key)
