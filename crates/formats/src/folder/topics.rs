@@ -1,4 +1,4 @@
-//! `topics.txt`, which is a file for `ottla.create.topics.file`.
+//! `topics.txt`, which is like a file for `ottla.create.topics.file`, but also takes units such as `7d`.
 
 use std::path::{Path, PathBuf};
 
