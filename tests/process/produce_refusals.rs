@@ -220,12 +220,53 @@ fn keys_are_hashed_as_the_topics_other_producers_do() {
     let copy = tools.out("consume consistent -e --json");
     tools.out("topics create few --partitions 3");
     refuses(&tools.run("produce few --json --repartition", &copy), "-X partitioner=consistent");
-    // Neither few keys nor mixed evidence contradict Java's hash.
+    // Neither few keys nor mixed evidence contradict Java's hash for a new key.
     tools.run("produce few -K : -X partitioner=consistent", &keyed(4)).ok();
     tools.run("produce consistent -K : -X partitioner=murmur2_random", &keyed(10)).ok();
     for topic in ["few", "consistent"] {
-        tools.run(&format!("produce {topic} --json"), &tombstones).ok();
+        tools.run(&format!("produce {topic} -k new"), "v").ok();
+        refuses(&tools.run(&format!("produce {topic} --json"), &tombstones), "--partition");
     }
+}
+
+#[test]
+fn a_key_does_not_miss_the_partition_in_which_it_was_seen() {
+    let tools = Tools::start(&[]);
+    tools.out("topics create t --partitions 4 -c cleanup.policy=compact");
+    tools.run("produce t -K : -X partitioner=consistent", "a:v\nb:v\nc:v\nd:v\ne:v\nf:v\n").ok();
+    let before = placement(&tools, "t");
+    let way_out = "-X partitioner=consistent_random";
+    for flags in ["-k a --tombstone", "--tombstone", "-k a"] {
+        tools.run(&format!("produce t {flags}"), "a\n").fails(1, way_out);
+        tools.run(&format!("produce t {flags} {way_out}"), "a\n").ok();
+    }
+    assert_eq!(placement(&tools, "t"), before);
+
+    // New partitions move keys on purpose, but a tombstone would leave the old value.
+    tools.out("topics create grown --partitions 1");
+    tools.run("produce grown -K :", &keyed(4)).ok();
+    tools.out("topics alter grown --partitions 6");
+    tools.run("produce grown -K :", &keyed(4)).ok();
+    tools.run("produce grown -k user-0 --tombstone", "").fails(1, "--partition 0");
+    tools.run("produce grown -k user-0 --tombstone --partition 0", "").ok();
+}
+
+#[test]
+fn a_tombstone_creates_no_topic() {
+    let tools = Tools::start(&[]);
+    for flags in ["-k a --tombstone", "--tombstone"] {
+        refuses(&tools.run(&format!("produce typo {flags}"), "a\n"), "does not exist");
+    }
+    assert_eq!(tools.out("topics list").trim(), "");
+}
+
+#[test]
+fn a_registry_that_is_announced_but_out_of_reach_is_not_passed_over() {
+    let registry = Registry::start();
+    // This spelling of 127.0.0.1 passes for another computer, whose loopback registry is out of reach.
+    let line = format!("produce t -b 127.1:{}", registry.tools.0.address.port());
+    refuses(&finish(&mut ottla(&line), "v"), "--raw key,value");
+    finish(&mut ottla(&format!("{line} --raw key,value")), "v").ok();
 }
 
 #[test]

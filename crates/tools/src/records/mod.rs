@@ -26,6 +26,7 @@ pub mod record_sender;
 mod schema_formatter;
 mod schema_reader;
 mod sorter;
+mod stray_keys;
 mod text_format;
 mod time_limit;
 pub mod topic_options;

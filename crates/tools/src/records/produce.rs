@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Parser, value_parser};
+use ottla_client::Client;
 use ottla_client::partitioner::KeyHash;
 use ottla_client::producer::{Partitioner, Producer, ProducerSettings};
 use ottla_formats::escape::visible;
@@ -25,7 +26,7 @@ use super::record_sender::{RecordSender, SenderProgress};
 use super::topic_options::{ClusterOptions, look_up, separator};
 use crate::client_config::ClientConfig;
 use crate::client_config::property::Source;
-use crate::schemas::options::{EncodingOptions, adviser_of_broker};
+use crate::schemas::options::{EncodingOptions, Registry, adviser_of_broker};
 use crate::target::REGISTRY_SETTING;
 use crate::{Console, Failure, Given, Properties, Syntax, Tool, lookup, set};
 
@@ -242,6 +243,28 @@ impl Options {
         Ok(())
     }
 
+    /// Also returns true if a registry is known to exist. The broker's own replaces `adviser`, unless
+    /// the user has named that.
+    fn advised_encoding(
+        &self,
+        (encoders, max_bytes): (Vec<Encoder>, usize),
+        adviser: Option<Registry>,
+        client: &mut Client,
+        config: ClientConfig,
+    ) -> (Encoding<'static>, bool) {
+        let is_named = config.text(REGISTRY_SETTING).is_some();
+        let is_raw = Part::BOTH.iter().all(|part| self.encoding.raw_parts().contains(part));
+        let own = if is_named || is_raw { None } else { adviser_of_broker(client, config) };
+        let has_registry = is_named || own.is_some();
+        let (adviser, error) = match own.transpose() {
+            Ok(own) => (own.or(adviser), None),
+            Err(error) => (None, Some(error)),
+        };
+        let mut encoding = Encoding::new(encoders, max_bytes, self.topic(), adviser);
+        encoding.adviser_error = error;
+        (encoding, has_registry)
+    }
+
     /// Also returns the most bytes of an item. A missing topic is not created yet.
     fn connect(
         &self,
@@ -266,9 +289,13 @@ impl Options {
         let registry_config = config.clone();
         let mut client = self.cluster.client(config, "ottla-produce")?;
         let is_missing = look_up(&mut client, topic, false)?.is_none();
-        let is_named = registry_config.text(REGISTRY_SETTING).is_some();
-        let own = if is_named { None } else { adviser_of_broker(&mut client, registry_config) };
-        let has_registry = is_named || own.is_some();
+        if is_missing && options.tombstone {
+            return Err(Failure::Message(format!(
+                "Topic {topic} does not exist, so it has no key to delete. Nothing was written."
+            )));
+        }
+        let (encoding, has_registry) =
+            self.advised_encoding((encoders, max_bytes), adviser, &mut client, registry_config);
         if !cluster.is_default() {
             console.note(&format!("Writing to {topic} at {cluster}."));
         }
@@ -287,7 +314,6 @@ impl Options {
             producer.use_known_leaders();
             target.open(&mut producer, console)?;
         }
-        let encoding = Encoding::new(encoders, max_bytes, topic, own.or(adviser));
         let (names_registry, allowed) = (self.encoding.names_registry(), &options.allow[..]);
         let mut sender = RecordSender {
             options,

@@ -13,6 +13,7 @@ use super::allowed::Allow;
 use super::copy_source::origin_count;
 use super::copy_target::CopyTarget;
 use super::produce::RecordOptions;
+use super::stray_keys::StrayKeys;
 use crate::schemas::copier::Copier;
 
 /// The error is the reason for the refusal, with the way out.
@@ -33,6 +34,8 @@ pub struct RecordChecks<'c> {
     placement: Placement,
     /// This is how the topic's recent records have placed theirs, if the input keeps its partitions.
     pub topic_placement: Option<Placement>,
+    /// These are empty until the topic's recent records have been read.
+    pub stray_keys: StrayKeys,
     /// This is the first record that was read from a topic, and not written by hand.
     first_copy: Option<JsonRecord>,
     /// This is the result of [`origin_count`] for that record, once it was needed.
@@ -66,6 +69,7 @@ impl<'c> RecordChecks<'c> {
             has_sampled_keys: false,
             placement: Placement::new(hash, producer.partition_count()),
             topic_placement: None,
+            stray_keys: StrayKeys::default(),
             first_copy: None,
             origin_count: None,
             origin: None,

@@ -25,6 +25,7 @@ use super::line_writer::{ItemSender, Preview, sentence};
 use super::lines::cut;
 use super::produce::RecordOptions;
 use super::record_checks::{RecordChecks, other_hash};
+use super::stray_keys::StrayKeys;
 use crate::schemas::copier::Copier;
 use crate::{Console, Failure};
 
@@ -450,12 +451,20 @@ impl RecordSender<'_> {
         if record.key.is_some() && !is_chosen && self.checks.needs_sample(producer, &self.target) {
             let count = producer.partition_count();
             let mut placement = Placement::new(KeyHash::Murmur2, count);
-            producer.recent_keys(&mut |key, partition| placement.add(Some(key), partition))?;
+            let mut sample = Vec::new();
+            producer.recent_keys(&mut |key, partition| {
+                placement.add(Some(key), partition);
+                sample.push((key.to_vec(), partition));
+            })?;
+            self.checks.stray_keys = StrayKeys::new(sample, count);
             if keeps_partition {
                 self.checks.topic_placement = Some(placement);
             } else if let Some(hash) = placement.other_hash(Some(count)) {
                 return Err(step.refuse()(other_hash(self.target.topic(), hash)));
             }
+        }
+        if !is_chosen && !keeps_partition {
+            self.checks.stray_keys.check(record).map_err(step.refuse())?;
         }
         if let Some(partition) = partition {
             self.checks.add_partition(record.key, partition);

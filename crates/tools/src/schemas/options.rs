@@ -80,10 +80,15 @@ pub fn registry_of_target(
     }
 }
 
-/// Returns the broker's own registry, for a command whose user has named none.
-pub fn adviser_of_broker(client: &mut Client, mut config: ClientConfig) -> Option<Registry> {
-    let url = services::own_registry(client, &config, ADVISER_TIMEOUT)?;
-    Some(Registry::remote(remote_registry(&url, &mut config).ok()?, TIMEOUT))
+/// Returns the broker's own registry, for a command whose user has named none. It fails if the broker
+/// announces one that cannot be reached.
+pub fn adviser_of_broker(
+    client: &mut Client,
+    mut config: ClientConfig,
+) -> Option<Result<Registry, RegistryError>> {
+    let remote = services::own_registry(client, &config)?
+        .and_then(|url| remote_registry(&url, &mut config).map_err(|error| error.to_string()));
+    Some(remote.map(|it| Registry::remote(it, TIMEOUT)).map_err(RegistryError::Unavailable))
 }
 
 impl From<RegistryError> for Failure {

@@ -79,9 +79,7 @@ pub(crate) fn find(
     let mut settings = config.connection(CLIENT_ID).map_err(|error| error.to_string())?;
     CLIENT_ID.clone_into(&mut settings.client_id);
     (settings.request_timeout, settings.api_timeout) = (timeout, timeout);
-    let mut servers =
-        settings.bootstrap_servers.iter().map(|it| settings.address_map.get(it).unwrap_or(it));
-    let is_usual = servers.any(|(host, port)| is_loopback_host(host) && *port == DEFAULT_PORT);
+    let is_usual = has_usual_broker(&settings);
     // The usual port may lead to the very registry that is kept from this command.
     let may_assume =
         is_usual && (service == Service::Http || config.withheld(REGISTRY_SETTING).is_none());
@@ -134,20 +132,33 @@ pub(crate) fn find(
     })
 }
 
-/// Returns the URL of the registry that the client's broker serves itself, if it can be reached. Unlike
-/// [`find`], this needs no second connection to the broker.
+/// Returns the URL of the registry that the client's broker serves itself, or why it cannot be reached.
+/// Unlike [`find`], this needs no second connection to the broker.
 pub(crate) fn own_registry(
     client: &mut Client,
     config: &ClientConfig,
-    timeout: Duration,
-) -> Option<String> {
+) -> Option<Result<String, String>> {
     let settings = config.connection(CLIENT_ID).ok()?;
     let Answer::Broker(host, announcement) = ask_with(client, &settings) else { return None };
     let announced = announcement?.registry?;
-    let (host, port) = candidates(&announced, &host, None).find(|(host, port)| {
-        instance_at(host, *port, timeout).as_ref() == Some(&announced.instance)
-    })?;
-    Some(format!("{}://{}", announced.scheme(), HostPort(&host, port)))
+    let usual_port = has_usual_broker(&settings).then_some(USUAL_REGISTRY_PORT);
+    let found = candidates(&announced, &host, usual_port).find(|(host, port)| {
+        instance_at(host, *port, MAX_TIMEOUT).as_ref() == Some(&announced.instance)
+    });
+    let (scheme, port) = (announced.scheme(), announced.address.port());
+    Some(found.map(|(host, port)| format!("{scheme}://{}", HostPort(&host, port))).ok_or_else(|| {
+        format!(
+            "the broker has its registry on port {port}, but that port does not lead to it from here. \
+             If it is at another address, name it with --schema-registry URL"
+        )
+    }))
+}
+
+/// Returns true if a bootstrap server is on this computer's default port.
+fn has_usual_broker(settings: &ClientSettings) -> bool {
+    let mut servers =
+        settings.bootstrap_servers.iter().map(|it| settings.address_map.get(it).unwrap_or(it));
+    servers.any(|(host, port)| is_loopback_host(host) && *port == DEFAULT_PORT)
 }
 
 /// Returns true if the user has named a registry, or the client's broker says that it serves one.
