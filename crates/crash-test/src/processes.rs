@@ -233,14 +233,18 @@ impl Launcher {
 }
 
 fn last_lines(mut file: &File) -> io::Result<Vec<String>> {
-    const TAIL_BYTES: u64 = 16 << 10;
+    const TAIL_BYTES: u64 = 64 << 10;
     let mut bytes = Vec::new();
     file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(TAIL_BYTES)))?;
     file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
     let is_of_ottla =
         |line: &str| line.starts_with("ottla: ") || line.starts_with("Picked up JAVA_TOOL_OPTIONS");
-    let is_news = |line: &&str| !line.trim().is_empty() && !is_of_ottla(line);
+    // Java and Node print the frames after the message, and often more than ten of them.
+    let is_stack_frame =
+        |line: &str| ["\tat ", "\t... ", "    at "].iter().any(|it| line.starts_with(it));
+    let is_news =
+        |line: &&str| !line.trim().is_empty() && !is_of_ottla(line) && !is_stack_frame(line);
     let lines = Vec::from_iter(text.lines().filter(is_news));
     Ok(lines[lines.len().saturating_sub(LAST_LINES)..]
         .iter()

@@ -25,8 +25,9 @@ const COMMITS: [&str; 2] = ["OffsetCommit", "TxnOffsetCommit"];
 const LOOKUPS: [&str; 5] =
     ["FindCoordinator", "JoinGroup", "SyncGroup", "OffsetFetch", "ListOffsets"];
 /// These errors are part of every start, and explain nothing.
-const USUAL_ERRORS: [&str; 4] = [
+const USUAL_ERRORS: [&str; 5] = [
     "MEMBER_ID_REQUIRED",
+    "UNKNOWN_TOPIC_OR_PARTITION",
     "UNSUPPORTED_VERSION",
     "COORDINATOR_NOT_AVAILABLE",
     "CONCURRENT_TRANSACTIONS",

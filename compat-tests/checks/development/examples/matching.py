@@ -15,6 +15,7 @@ VARYING = (
     r"(?:(?<=\.\d:)|(?<=localhost:))[3-6]\d{4}\b",  # a port that the system has chosen
     r"(?<=\bin )\d+(\.\d+)? ?(ms|s)\b",  # a measured duration, as in "is ready in 12 ms"; a timeout such as "after 45 s" must be right
     r"(?<=/tmp/ottla)[\w.-]+",  # the name of a temporary directory
+    r"\b[1-9]\d*(?= B\b| bytes\) in )",  # the size of a small log, which grows if a busy machine makes a producer split its batch
 )
 # The beginning of Unicode's private use area.
 FIRST_PLACEHOLDER = 0xE000

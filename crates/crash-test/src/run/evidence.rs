@@ -164,7 +164,7 @@ impl Run<'_> {
     }
 
     fn failed_requests(&self) -> Option<String> {
-        let mut errors = Vec::from_iter(self.watch.errors.iter().filter(|it| it.0.0 != "Metadata"));
+        let mut errors = Vec::from_iter(&self.watch.errors);
         errors.order_by_key(|it| (!it.0.0.contains("Commit"), Reverse(*it.1)));
         let ((api, error), count) = errors.first()?;
         Some(format!(

@@ -50,6 +50,16 @@ fn encrypted(address: SocketAddr, tls: &[(String, String)], login: &str, request
     send(StreamOwned::new(session, TcpStream::connect(address).unwrap()), login, request).0
 }
 
+fn a_test_reads_only_what_its_user_may(page: SocketAddr) {
+    let matches =
+        |login, topic| plain(page, login, &format!("/wait/matches?topic={topic}&count=1"));
+    assert!(matches("alice:alice-secret", "open").1.contains(r#""value":"text""#));
+    for topic in ["listed", "hidden", "absent"] {
+        assert_eq!(matches("alice:alice-secret", topic).0, 403, "{topic}");
+    }
+    assert_eq!(["", "alice:wrong"].map(|login| matches(login, "open").0), [401, 401]);
+}
+
 #[test]
 fn a_user_has_only_their_own_rights_also_on_other_brokers() {
     let cluster = SecuredCluster::start(&[]);
@@ -86,13 +96,7 @@ fn a_user_has_only_their_own_rights_also_on_other_brokers() {
     allow("Describe --group a --group b");
     let records = data("alice", "records?topic=open&from=oldest");
     assert_eq!(records["records"][0]["value"]["size"], 4);
-    let matches =
-        |login, topic| plain(page, login, &format!("/wait/matches?topic={topic}&count=1"));
-    assert!(matches("alice:alice-secret", "open").1.contains(r#""value":"text""#));
-    for topic in ["listed", "hidden", "absent"] {
-        assert_eq!(matches("alice:alice-secret", topic).0, 403, "{topic}");
-    }
-    assert_eq!(["", "alice:wrong"].map(|login| matches(login, "open").0), [401, 401]);
+    a_test_reads_only_what_its_user_may(page);
     for request in ["overview", "topics?internal=true", "groups", "group?name=a", "group?name=b"] {
         assert!(!data("alice", request).to_string().contains("hidden"), "{request}");
     }
