@@ -15,6 +15,7 @@ use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
+use crate::node::has_begun_additions;
 use crate::node::{Broker, StartError, kafka_lines};
 
 const END_OF_INPUT: &str = "the end of the standard input";
@@ -76,7 +77,7 @@ async fn serve(
         Ok(signals) => signals,
         Err(error) => return failed(&StartError::Thread(error), ""),
     };
-    let mut stop = pin!(async {
+    let mut stop = Box::pin(async {
         tokio::select! {
             name = signals.wait() => Some(name),
             Ok(()) = stdin_closed => None,
@@ -92,8 +93,8 @@ async fn serve(
         started = &mut start => started,
         signal = &mut stop => {
             info!("Stopped by {} during startup", signal.unwrap_or(END_OF_INPUT));
-            // The threads of an abandoned start would still create files while the data is removed.
-            if removes_data && let Some(Ok(broker)) = within(REST_OF_START, start).await {
+            drop(stop);
+            if let Some(broker) = end_start(start, removes_data, &mut signals).await {
                 broker.shut_down(removes_data).await;
             }
             return Ok(());
@@ -134,6 +135,23 @@ async fn serve(
     };
     broker.shut_down(removes_data).await;
     result
+}
+
+/// Waits for the rest of a start that was stopped, if abandoning it would do harm.
+async fn end_start<E>(
+    start: impl Future<Output = Result<Broker, E>>,
+    removes_data: bool,
+    signals: &mut Signals,
+) -> Option<Broker> {
+    if has_begun_additions() {
+        info!("Finishing the seed's new topics first. Another signal leaves them partly loaded");
+        return tokio::select! {
+            started = start => started.ok(),
+            _ = signals.wait() => None,
+        };
+    }
+    // The threads of an abandoned start would still create files while the data is removed.
+    if removes_data { within(REST_OF_START, start).await?.ok() } else { None }
 }
 
 fn announce(broker: &Broker) {

@@ -54,6 +54,7 @@ use tracing::{info, warn};
 use self::core::{Core, Membership};
 use self::listeners::with_ports;
 use self::seed::Seeding;
+pub(crate) use self::seed::has_begun_additions;
 use self::storage::Platform;
 use self::transports::SecureTransports;
 use self::zookeeper::ZooKeeper;

@@ -77,9 +77,18 @@ fn one_impossible_or_risky_step_prevents_all() {
         ("x 1", "records/x.jsonl", r#"{"value": 1, "partition": 1}"#, "x.jsonl, line 1"),
         ("x 1 max.message.bytes=1000", "records/x.jsonl", &large, "max.message.bytes"),
         ("x 1 retention.ms=1000", "records/x.jsonl", old, "--allow data-loss"),
+        ("x 1 retention.bytes=1KiB", "records/x.jsonl", &large, "--allow data-loss"),
+        ("wide", "records/wide.jsonl", "{\"value\": 1}\n{", "wide.jsonl, line 2"),
+        ("locked", "schemas/locked-value.avsc", r#""int""#, "is in mode READONLY"),
+        ("o:\n  retention: 3", "", "", "YAML is not read"),
         ("x", "x.jsonl", old, "it is not read"),
     ];
-    let mut script = format!("$o topics create wide --partitions 2 >&2; {{ {STATE}; }} > before\n");
+    let mut script = format!(
+        r#"curl --noproxy '*' -fsX PUT -H 'Content-Type: application/json' -d '{{"mode": "READONLY"}}' \
+               "$OTTLA_SCHEMA_REGISTRY/mode/locked-value" >&2
+           $o topics create wide --partitions 2 >&2; {{ {STATE}; }} > before
+        "#
+    );
     for (index, (line, file, text, _)) in cases.iter().enumerate() {
         project.write(&format!("{index}/topics.txt"), format!("harmless\n{line}"));
         project.write(&format!("{index}/schemas/harmless-value.avsc"), r#""int""#);
@@ -154,7 +163,12 @@ fn run_refuses_what_a_start_cannot_add() {
         ("records/new.jsonl", "{", "new.jsonl, line 1", false),
         ("records/taken.jsonl", r#"{"value": "seeded"}"#, "loaded: new records of taken.", true),
         ("subjects.jsonl", pin, "loaded: changed schemas of users-value.", true),
-        ("topics.txt", "users 1\nnew", "loaded: changed topics users.", true),
+        (
+            "topics.txt",
+            "users 1\nnew",
+            "users. The broker keeps its current data. Topic users has",
+            true,
+        ),
     ] {
         let project = project();
         project.run(SEEDED, "$o topics create taken --partitions 1; echo mine | $o produce taken");
@@ -175,5 +189,130 @@ fn a_yaml_file_gets_an_example_of_the_format() {
     project.write("kafka/topics.yaml", "topics:\n  - name: orders\n");
     for seed in ["kafka", "kafka/topics.yaml"] {
         refuses(&project, &format!("--seed={seed}"), "topics.yaml: YAML is not read. Write one");
+    }
+    project.write("kafka/topics.txt", "orders");
+    refuses(&project, "--seed=kafka/topics.txt", "Name the folder that has topics.txt");
+}
+
+#[test]
+fn a_reset_keeps_the_ids_that_added_schemas_have_got() {
+    let project = project();
+    project.run(SEEDED, "true");
+    add_bills(&project, "seed", "users 1 retention.ms=3600000");
+    let shared = |symbols| format!(r#"{{"type": "enum", "name": "E", "symbols": [{symbols}]}}"#);
+    let user = r#"{"type": "record", "name": "A", "fields": [{"name": "e", "type": "E"}]}"#;
+    project.write("seed/schemas/types/e.avsc", shared(r#""X""#));
+    project.write("seed/schemas/a-value.avsc", user);
+    project.write("grown.avsc", shared(r#""X", "Y""#));
+    for change in ["", "cp grown.avsc seed/schemas/types/e.avsc; $o apply seed >&2"] {
+        let script = format!(
+            "{change}
+             $o schemas list > before
+             for flag in --keep-topics '' ''; do
+                 echo 8 | $o produce bills --subject bills-value >&2
+                 $o faults reset $flag >&2; $o schemas list | diff before - >&2
+                 $o consume bills -e --decode; $o consume users -e --decode
+             done"
+        );
+        let expected = "7\n{\"name\":\"Ada\",\"city\":\"\"}\n".repeat(3);
+        assert_eq!(project.run(SEEDED, &script).0, expected);
+    }
+}
+
+#[test]
+fn apply_lists_what_it_leaves_and_its_advice_works() {
+    let project = project();
+    project.write("seed/schemas/users-value.avsc", schema(&["name", "city?"]));
+    project.write("seed/topics.txt", "users 1 retention.ms=3600000 segment.ms=9000");
+    project.write(
+        "seed/subjects.jsonl",
+        r#"{"subject": "users-value", "file": "../pulled/schemas/users-value.avsc"}"#,
+    );
+    project.write("pulled/records/users.jsonl", "{\"value\": null}\n".repeat(2));
+    let script = r#"$o apply pulled --json; $o apply pulled > left 2> summary
+                    grep -q 'nothing to add.*leaves 3 differences' summary
+                    grep -o '`ottla [^`]*`' left | tr -d '`' | sed 's/^ottla/$o/' | sh -e >&2
+                    $o apply pulled >&2; $o apply pulled 2>&1 | grep -q 'up to date'"#;
+    let left: Value = serde_json::from_str(&project.run("--seed=seed", script).0).unwrap();
+    let expected = json!([
+        {"action": "leave-versions", "subject": "users-value", "version": 1, "newer": [2]},
+        {"action": "leave-config", "topic": "users", "config": "segment.ms", "value": "9000"},
+        {"action": "leave-records", "topic": "users", "written": 1, "records": 2},
+    ]);
+    assert_eq!(left, expected);
+}
+
+#[test]
+fn a_start_names_the_command_that_removes_a_difference() {
+    let project = project();
+    project.run(SEEDED, "true");
+    project.write("seed/schemas/users-value.avsc", schema(&["name", "city?"]));
+    project.run(SEEDED, "true");
+    project.write("seed/schemas/users-value.avsc", schema(&["name"]));
+    refuses(&project, SEEDED, "current data. The folder's schema is version 1 of users-value");
+    project.run("--data-dir=data --schema-registry", "$o schemas delete --version 2 users-value");
+    project.run(SEEDED, "true");
+}
+
+/// Two topics, of which the first takes a while to load.
+fn add_large_topic(project: &Project) {
+    project.write("seed/topics.txt", "users 1 retention.ms=3600000\na 1\nb 1");
+    project.write("seed/records/a.jsonl", "{\"value\": \"some text\"}\n".repeat(30_000));
+    project.write("seed/records/b.jsonl", r#"{"value": "b"}"#);
+}
+
+#[test]
+fn a_second_run_recognizes_an_interrupted_load() {
+    let project = project();
+    add_large_topic(&project);
+    // The quota holds the load back for minutes after its first request.
+    let script = "quota='configs --alter --entity-type clients --entity-name slow'
+                  $o $quota --add-config producer_byte_rate=1000 >&2
+                  $o apply seed -X client.id=slow -X max.request.size=20000 >&2 & pid=$!
+                  until $o topics list | grep -qx a; do kill -0 $pid; done
+                  kill -9 $pid; wait $pid || $o topics list
+                  $o apply seed 2>&1 || echo code $?
+                  $o topics delete a >&2; $o apply seed >&2; $o apply seed 2>&1
+                  $o topics describe a | grep -c file.delete || true";
+    let (out, _) = project.run("--schema-registry", script);
+    let end =
+        "of the 30000 records of a. Run `ottla topics delete a`, and apply the folder again.\n";
+    assert!(out.starts_with("_schemas\na\nComparing") && out.contains(end), "{out}");
+    assert!(out.contains("changed.\ncode 1\n") && out.ends_with("up to date.\n0\n"), "{out}");
+}
+
+#[test]
+fn a_retention_without_effect_needs_no_flag() {
+    let project = project();
+    project.write("seed/topics.txt", "users 1");
+    project.write("pulled/topics.txt", "users 1 retention.ms=7d");
+    let (out, errors) = project.run("--seed=seed", "$o apply pulled; $o apply pulled");
+    assert_eq!(out, "Set retention.ms of users to 604800000.\n");
+    assert!(errors.contains("so it keeps all its records"), "{errors}");
+}
+
+#[test]
+fn a_stop_finishes_an_added_topic_and_a_kill_is_reported() {
+    let stop = "kill $pid; until grep -q 'during startup' log; do sleep 0.01; done; cat record >&3";
+    for (signal, is_partial) in [(stop, false), ("kill -9 $pid", true)] {
+        let project = Project::new();
+        project.write("seed/topics.txt", "old 1");
+        project.run(SEEDED, "true");
+        project.write("seed/topics.txt", "old 1\nnew 1");
+        project.write("record", r#"{"value": "n"}"#);
+        // A named pipe holds the load back. The start reads it once to rehearse, and once to load.
+        let script = format!(
+            "file=seed/records/new.jsonl; mkdir seed/records; mkfifo $file
+             $o --port=0 {SEEDED} > log 2>&1 & pid=$!
+             cat record > $file; until [ -e data/new-0 ]; do kill -0 $pid; sleep 0.01; done
+             exec 3> $file; {signal}; exec 3>&-; wait $pid || true; rm $file; cp record $file"
+        );
+        project.run("", &script);
+        if is_partial {
+            refuses(&project, SEEDED, "The topic new is only partly loaded");
+            let (_, errors) = project.run("--data-dir=data", "$o topics delete new");
+            assert!(errors.contains("Run `ottla topics delete new`"), "{errors}");
+        }
+        assert_eq!(project.run(SEEDED, "$o consume new -e").0, "n\n");
     }
 }

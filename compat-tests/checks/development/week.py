@@ -200,7 +200,7 @@ def the_week(team: Team) -> None:
     team.export_while_busy(folder, "--again", "--discard-edits")
     require({"kafka/topics.txt", "kafka/offsets.csv"} <= set(changed := commit()) and "kafka/selection.json" not in changed, f"{changed} have changed")
     with team.laptop(folder, data):
-        expect("(?s)Added the topics refunds.*WARN .*has changed.*ottla apply.*--reseed", team.log())
+        expect("(?s)Added the topics refunds.*WARN .*has changed.*--reseed", team.log())
     with (team.directory / "laptop.log").open("w") as log, subprocess.Popen([team.binary, data, "--port=0", "--seed", folder, "--reseed"], stdout=log, stderr=log) as killed:
         try:
             until("the reload has deleted the topics", lambda: "Creating the" in team.log(), pause=0.001)

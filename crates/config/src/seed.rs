@@ -18,6 +18,9 @@ pub const LOADING: &str = "ottla.seed.loading";
 /// The same for a reset. Clients are served meanwhile, so it only causes a warning.
 pub const RESETTING: &str = "ottla.seed.resetting";
 
+/// The ids of the topics that a start has added to existing data, until they have all their records.
+pub const ADDING: &str = "ottla.seed.adding";
+
 /// Another such default: the digest of the folder that the last whole load has read. A reset with
 /// another folder makes it match none.
 pub const DIGEST: &str = "ottla.seed.digest";

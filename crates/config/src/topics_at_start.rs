@@ -101,10 +101,15 @@ pub fn parse_file(text: &str) -> Result<Vec<TopicAtStart>, String> {
 /// The same, with the line of each topic or of the error.
 #[doc(hidden)]
 pub fn parse_lines(text: &str) -> Result<Vec<(usize, TopicAtStart)>, (usize, String)> {
-    let lines = (1..).zip(natural_lines(text).into_iter().map(without_comment));
+    let whole = natural_lines(text);
+    let lines = (1..).zip(whole.iter().copied().map(without_comment));
     let lines = Vec::from_iter(lines.filter(|(_, line)| !line.is_empty()));
     // Many lines of YAML, such as `partitions: 3`, would pass as topics.
-    if let Some((number, _)) = lines.iter().find(|(_, line)| looks_like_yaml(line)) {
+    let indent = |number: usize| whole[number - 1].len() - whole[number - 1].trim_start().len();
+    let mut pairs = lines.iter().zip(lines.iter().skip(1));
+    let nesting = pairs.find(|(key, next)| key.1.ends_with(':') && indent(next.0) > indent(key.0));
+    let yaml = lines.iter().find(|(_, line)| looks_like_yaml(line));
+    if let Some((number, _)) = yaml.or(nesting.map(|(key, _)| key)) {
         return Err((*number, NOT_YAML.to_owned()));
     }
     let parse_line = |line: &str| parse(&with_colons_for_columns(line));
@@ -262,6 +267,7 @@ mod tests {
             "orders:\n  partitions: 3",
             "apiVersion: v1",
             "---\na:1",
+            "o:\n  retention: 3",
         ] {
             assert!(parse_file(text).unwrap_err().ends_with(NOT_YAML), "{text}");
         }

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use uuid::Uuid;
 
+use crate::draft_placement::{MovedSchema, place};
 use crate::error::{Code, Error};
 use crate::record::{Config, Entry, Record, decode_entry};
 use crate::rules::settings::inherited;
@@ -298,6 +299,12 @@ impl Draft {
         missing(&self.state.lock(), &earlier.state.lock())
             .into_iter()
             .map(|it| (it.key(), it.value()))
+    }
+
+    /// Returns this draft with the ids and version numbers of `present`, if that has other ones.
+    pub(crate) fn placed_in(&self, present: &State) -> Option<(Self, Vec<MovedSchema>)> {
+        let (state, moved) = place(&self.state.lock(), &self.pinned.lock(), present)?;
+        Some((Self { state: state.into(), ..Self::default() }, moved))
     }
 
     /// The next batch that leads from `present` to this draft; see `Registry::restore`.

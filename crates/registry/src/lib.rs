@@ -14,6 +14,7 @@
 mod content;
 mod difference;
 mod draft;
+mod draft_placement;
 mod error;
 mod highest_ids;
 mod record;
@@ -35,6 +36,7 @@ use ottla_system::sys::clock::Clock;
 use ottla_system::sys::thread::{Priority, run_with_stack};
 
 pub use self::draft::{Draft, DraftVersion, TakeBatches};
+pub use self::draft_placement::MovedSchema;
 use self::error::{Code, Error};
 pub use self::highest_ids::HighestIds;
 pub use self::request::{Request, Response, Right, Rights};
@@ -100,25 +102,30 @@ impl Registry {
 
     /// Brings back the versions and settings of a draft. With `is_exact`, other versions are deleted
     /// softly, so that their ids stay readable, and other settings and modes are removed.
-    pub fn restore(&self, draft: &Draft, is_exact: bool) -> Result<(), String> {
+    ///
+    /// If the registry has other ids for the schemas that the draft does not pin, they keep those. The
+    /// result then says where each schema is.
+    pub fn restore(&self, draft: &Draft, is_exact: bool) -> Result<Vec<MovedSchema>, String> {
         let deadline = self.deadline();
-        let next = || {
+        let next = |draft: &Draft| {
             let replica = self.store.replica();
             Ok::<_, Error>((draft.next_changes(&replica.state, is_exact)?, replica.end))
         };
         let write_all = || {
             self.store.wait_until_loaded(deadline)?;
             self.store.catch_up(deadline)?;
-            if next()?.0.is_empty() {
-                return Ok(());
+            let (placed, moved) = draft.placed_in(&self.store.replica().state).unzip();
+            let (draft, moved) = (placed.as_ref().unwrap_or(draft), moved.unwrap_or_default());
+            if next(draft)?.0.is_empty() {
+                return Ok(moved);
             }
             let mut turn = self.store.take_turn(deadline)?;
-            while let (records, end) = next()?
+            while let (records, end) = next(draft)?
                 && !records.is_empty()
             {
                 turn.append(end, &records)?;
             }
-            Ok(())
+            Ok(moved)
         };
         write_all().map_err(|error: Error| error.message)
     }

@@ -10,6 +10,11 @@ use ottla_network::Dispatcher;
 
 use super::{SeedReport, StartError};
 
+/// Returns false, since there is nothing to add.
+pub fn has_begun_additions() -> bool {
+    false
+}
+
 /// A seed that is always absent.
 pub struct Seeding;
 

@@ -7,36 +7,77 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_broker::BrokerParts;
 use ottla_broker::seed::read_batches;
 use ottla_broker::steps::{StepError, StepResult};
 use ottla_config::keys;
 use ottla_config::seed::{is_loader_key, listed};
-use ottla_formats::apply::{self, Action, Cluster, ClusterTopic, NewTopic, Obstacle, Plan};
+use ottla_formats::apply::{
+    self, Action, Cluster, ClusterTopic, Difference, NewTopic, Obstacle, Plan, last_argument,
+};
+use ottla_formats::escape::visible;
 use ottla_formats::folder::{Fingerprint, Folder, Section};
 use ottla_metadata::cluster::{ClusterImage, ConfigResource};
 use ottla_registry::Draft;
-use ottla_types::{SortedMap, SortedSet};
+use ottla_types::SortedSet;
 use tracing::info;
 
 use super::fill::{self, LoadPlan};
 use super::start::LOGGER;
 use super::{marks, metadata, on_thread, reload, schemas, stored_records};
 
-/// Adds what is new, and returns the warnings about it. Nothing is added if the folder has a mistake, or
+/// True once a broker in this process has begun to write additions.
+static HAS_BEGUN: AtomicBool = AtomicBool::new(false);
+
+/// Returns true if a start must not be abandoned, because that could leave a topic partly loaded.
+pub fn has_begun_additions() -> bool {
+    HAS_BEGUN.load(Ordering::Relaxed)
+}
+
+/// What a start tells the user about its additions.
+#[derive(Default)]
+pub struct Added {
+    /// The warnings about what was added.
+    pub warnings: Vec<String>,
+    /// The sentences that name the commands which remove the remaining differences.
+    pub advice: Vec<String>,
+}
+
+/// Returns the sentence that recommends `ottla apply`.
+pub fn advice_to_apply(path: &Path) -> String {
+    format!(
+        "To add topics, partitions, configs and schemas to it, run `ottla apply {}`",
+        path.display()
+    )
+}
+
+/// Returns a warning for each topic that an earlier start has added without all its records.
+pub fn warnings_of_partial_topics(image: &ClusterImage) -> Vec<String> {
+    let warning = |name| {
+        format!(
+            "The topic {name} is only partly loaded, because the broker did not finish adding it. Run \
+             `ottla topics delete {}`, and restart the broker with its seed",
+            last_argument(name)
+        )
+    };
+    marks::partly_loaded(image).into_iter().map(warning).collect()
+}
+
+/// Adds what is new. Nothing is added if the folder has a mistake, or
 /// if the registry would refuse a schema.
 pub async fn add(
     parts: &BrokerParts,
     path: &Path,
     folder: &Arc<Folder>,
     fingerprint: &Fingerprint,
-) -> Result<Vec<String>, String> {
+) -> Result<Added, String> {
     let image = parts.controller.image();
     // Another broker's registry could register schemas at the same time.
     let Some(earlier) = marks::stored_fingerprint(&image).filter(|_| image.brokers.len() == 1)
     else {
-        return Ok(Vec::new());
+        return Ok(Added { warnings: Vec::new(), advice: vec![advice_to_apply(path)] });
     };
     let (cluster, plan) = make_plan(parts, folder).await?;
     folder.use_schema_ids(plan.schemas.ids());
@@ -79,12 +120,12 @@ pub async fn add(
             }
         }
     }
-    let outcome = Outcome { folder, cluster: &cluster, plan: &plan, created: &created };
+    let outcome = Outcome { folder, plan: &plan, created: &created };
     let merged = outcome.merge(parts, &earlier, fingerprint).await;
     if has_additions || merged != earlier {
         metadata::store(parts, &marks::finish_merge(&parts.controller.image(), &merged)).await?;
     }
-    Ok(warnings)
+    Ok(Added { warnings, advice: outcome.advice(path, &merged, fingerprint) })
 }
 
 async fn make_plan(parts: &BrokerParts, folder: &Arc<Folder>) -> Result<(Cluster, Plan), String> {
@@ -126,6 +167,7 @@ async fn write(
     let mut topics = metadata::topics(folder, &config);
     topics.retain(|it| created.contains(it.name.as_str()));
     reload::rehearse(parts, folder, &topics).await.map_err(StepError::Failed)?;
+    HAS_BEGUN.store(true, Ordering::Relaxed);
     // The new records may use ids whose schemas the folder lacks.
     if folder.reserve_used_ids() {
         plan.schemas.registry.reserve_ids(folder.subjects.registry.highest_id());
@@ -142,14 +184,22 @@ async fn write(
     let kept = folder.topics.keys().filter(is_kept).cloned().collect();
     let (spared, sources) = Default::default();
     let load = LoadPlan { spared, kept, sources, are_new: true, writes_schemas: false };
+    let earlier = marks::partly_loaded(&image);
+    let with_records = created.iter().copied().filter(|it| folder.topics[*it].has_records());
+    let partial = Vec::from_iter(earlier.iter().copied().chain(with_records));
+    metadata::store(parts, &marks::mark_partly_loaded(&image, &partial))
+        .await
+        .map_err(StepError::Failed)?;
     let loaded = fill::fill_as_planned(parts, folder, &load).await?;
+    metadata::store(parts, &marks::mark_partly_loaded(&image, &earlier))
+        .await
+        .map_err(StepError::Failed)?;
     creation.map(|()| loaded.warnings)
 }
 
-/// The cluster as it was before the additions, and what was added.
+/// The plan from before the additions, and what was added.
 struct Outcome<'o> {
     folder: &'o Arc<Folder>,
-    cluster: &'o Cluster,
     plan: &'o Plan,
     created: &'o SortedSet<&'o str>,
 }
@@ -168,7 +218,12 @@ impl Outcome<'_> {
             Obstacle::Schema(_) => None,
         });
         let with_steps = self.plan.steps.iter().filter_map(|it| it.action.topic());
-        let differing = SortedSet::from_iter(with_steps.chain(obstructed));
+        let with_configs =
+            self.plan.left.iter().filter(|it| matches!(it, Difference::Config { .. }));
+        let differing = SortedSet::from_iter(
+            with_steps.chain(obstructed).chain(with_configs.map(Difference::name)),
+        );
+        let partial = marks::partly_loaded(&image);
         let other_offsets = self.folder.offset_checksums(&|topic| !self.created.contains(topic));
         let mut merged = earlier.clone();
         for section in [Section::Topics, Section::Records, Section::Schemas, Section::Offsets] {
@@ -180,9 +235,8 @@ impl Outcome<'_> {
                     }
                     _ if self.created.contains(name.as_str()) => true,
                     _ if !self.folder.topics.contains_key(name) => image.topic(name).is_none(),
-                    Section::Topics => {
-                        !differing.contains(name.as_str()) && !self.has_other_configs(name)
-                    }
+                    Section::Topics => !differing.contains(name.as_str()),
+                    Section::Records if partial.contains(&name.as_str()) => false,
                     // Records after those of a changed file may be left from its earlier version.
                     Section::Records => {
                         let is_new_file = earlier.get(section, name).is_none();
@@ -197,14 +251,19 @@ impl Outcome<'_> {
         merged
     }
 
-    /// Returns true if a topic has a config that its line lacks. `ottla apply` adds `retention.ms=-1`
-    /// for old records, and that is what a load does too.
-    fn has_other_configs(&self, name: &str) -> bool {
-        let line = &self.folder.topics[name].definition.settings;
-        let line = SortedMap::from_iter(line.iter().map(|(key, value)| (key, value)));
-        let mut own = self.cluster.topics.get(name).into_iter().flat_map(|it| &it.own_configs);
-        own.any(|(key, value)| {
-            !line.contains_key(key) && (&**key, &**value) != ("retention.ms", "-1")
-        })
+    /// Names the commands that remove differences between the `merged` fingerprint and the `new` one.
+    fn advice(&self, path: &Path, merged: &Fingerprint, new: &Fingerprint) -> Vec<String> {
+        /// A warning is one line, so it names only so many commands.
+        const MAX_SENTENCES: usize = 5;
+        let [topics, schemas] =
+            [Section::Topics, Section::Schemas].map(|it| merged.changed_names(new, it));
+        let mut stepped = self.plan.steps.iter().filter_map(|it| it.action.topic());
+        let helps = self.plan.obstacles.is_empty() && stepped.any(|it| topics.contains(it));
+        let left = self.plan.left.iter().filter(|it| match it {
+            Difference::Versions { subject, .. } => schemas.contains(subject),
+            _ => topics.contains(it.name()),
+        });
+        let sentences = helps.then(|| advice_to_apply(path)).into_iter();
+        sentences.chain(left.map(|it| visible(&it.to_string()))).take(MAX_SENTENCES).collect()
     }
 }

@@ -5,12 +5,12 @@
 //! ignore them.
 
 use ottla_config::seed::{
-    CONTENTS_PREFIX, DIGEST, LOADING, RESETTING, RETIRED_SCHEMA_IDS, VOTE_PREFIX,
+    ADDING, CONTENTS_PREFIX, DIGEST, LOADING, RESETTING, RETIRED_SCHEMA_IDS, VOTE_PREFIX,
     VOTED_SCHEMA_IDS_PREFIX,
 };
 use ottla_formats::folder::Fingerprint;
 use ottla_metadata::cluster::{ClusterImage, ConfigResource};
-use ottla_metadata::controller::seed::stored_setting;
+use ottla_metadata::controller::seed::{data_topics, stored_setting};
 use ottla_registry::HighestIds;
 use ottla_types::SortedMap;
 
@@ -85,12 +85,29 @@ fn remember_folder(image: &ClusterImage, digest: String, fingerprint: &Fingerpri
 /// does not get one, so `--reseed` still refuses to delete its data.
 pub fn begin_reset(image: &ClusterImage, fingerprint: &Fingerprint) -> Changes {
     let mut changes = Changes::from_iter([(RESETTING.to_owned(), Some("true".to_owned()))]);
+    changes.insert(ADDING.to_owned(), None);
     if stored_setting(image, DIGEST)
         .is_some_and(|it| it.trim_start_matches(MERGED) != fingerprint.digest())
     {
         changes.insert(DIGEST.to_owned(), Some(MIXTURE.to_owned()));
     }
     changes
+}
+
+/// Returns the change that marks these topics, and no others, as partly loaded. The mark has their ids,
+/// so it ends with a topic's deletion.
+pub fn mark_partly_loaded(image: &ClusterImage, names: &[&str]) -> Changes {
+    /// So many ids fit into one setting.
+    const MAX_IDS: usize = 850;
+    let ids = names.iter().filter_map(|name| Some(image.topic(name)?.id.to_string()));
+    let text = Vec::from_iter(ids.take(MAX_IDS)).join(",");
+    Changes::from_iter([(ADDING.to_owned(), Some(text).filter(|it| !it.is_empty()))])
+}
+
+/// Returns the topics that a start has added without all their records.
+pub fn partly_loaded(image: &ClusterImage) -> Vec<&str> {
+    let Some(ids) = stored_setting(image, ADDING) else { return Vec::new() };
+    data_topics(image).filter(|it| ids.contains(&it.id.to_string())).map(|it| &*it.name).collect()
 }
 
 fn forget_folder(image: &ClusterImage) -> Changes {

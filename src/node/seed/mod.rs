@@ -44,6 +44,7 @@ use ottla_system::sys::watch;
 use tokio::sync::Mutex;
 use tracing::warn;
 
+pub use self::additions::has_begun_additions;
 use super::{SeedReport, StartError, gate};
 
 /// The stack size of the thread that reads the folder. Schema parsers recurse up to their depth
@@ -139,11 +140,16 @@ impl Seeding {
             if config.node().is_broker && config.get(keys::OTTLA_SEED_PARTIAL_ENABLE) {
                 metadata::set_mark(parts, seed::LOADING, false).await.map_err(start_error)?;
             }
-            return Ok(SeedReport::default());
+            let warnings = additions::warnings_of_partial_topics(&parts.controller.image());
+            warnings.iter().for_each(|it| warn!("{it}"));
+            return Ok(SeedReport { warnings, mismatches: Vec::new() });
         };
         seed.started.get_or_init(|| Arc::downgrade(started));
         let loaded = Box::pin(start::load_or_wait(parts, &seed.path, &folder, &fingerprint)).await;
         let mut report = loaded.map_err(start_error)?;
+        let partial = additions::warnings_of_partial_topics(&parts.controller.image());
+        report.mismatches.splice(..0, partial.clone());
+        report.warnings.splice(..0, partial);
         if report.mismatches.is_empty() {
             report.mismatches.extend(start::deleted_data(parts, &seed.path, &folder).await);
         }

@@ -72,10 +72,11 @@ impl NodeSeed {
         let config = parts.config.current();
         let folder = self.read(&config).await.map_err(failed)?;
         schema_ids::avoid_retired(parts, &folder).await.map_err(failed)?;
+        // This decides the schema ids of the records, on which the plan depends.
+        self.restore_schemas(&folder, kind).await.map_err(failed)?;
         let mut plan = plan(parts, &folder, kind).await;
         let fingerprint =
             CachedFingerprint::fingerprint(&mut cached, &folder, &plan).await.map_err(failed)?;
-        self.restore_schemas(&folder, kind).await.map_err(failed)?;
         let seeded = metadata::topics(&folder, &config);
         let others =
             config.topics_at_start().iter().filter(|it| !folder.topics.contains_key(&it.name));
@@ -115,8 +116,12 @@ impl NodeSeed {
         let folder = Arc::clone(folder);
         // Only a full reset deletes the schemas that a test has added, because running clients do
         // not register their schemas again.
-        on_thread(move || registry.restore(&folder.subjects.registry, kind == ResetKind::Full))
-            .await
+        on_thread(move || {
+            let moved = registry.restore(&folder.subjects.registry, kind == ResetKind::Full)?;
+            folder.follow_schemas(&moved);
+            Ok(())
+        })
+        .await
     }
 }
 

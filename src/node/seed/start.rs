@@ -66,7 +66,15 @@ pub async fn load_or_wait(
         StartAction::Vote => {
             let all = [&topics[..], metadata::offsets_topic(folder, parts).as_slice()].concat();
             if let Decision::Keep(reason) = reload::decide(parts, folder, &all, local).await? {
-                return Ok(report_on_data(&image, path, folder, fingerprint, local, Some(&reason)));
+                return Ok(report_on_data(
+                    &image,
+                    path,
+                    folder,
+                    fingerprint,
+                    local,
+                    Some(&reason),
+                    &[],
+                ));
             }
             discarded.push(announce_reload(path, &marks::differences(&image, fingerprint)));
         }
@@ -74,13 +82,20 @@ pub async fn load_or_wait(
             return Ok(add_to_data(parts, path, folder, fingerprint, local).await);
         }
         StartAction::Unchanged | StartAction::WarnOfOtherData => {
-            return Ok(report_on_data(&image, path, folder, fingerprint, local, None));
+            return Ok(report_on_data(&image, path, folder, fingerprint, local, None, &[]));
         }
     }
     if wait_for_role(parts, local).await? == LoadRole::Serve {
         // The broker that has loaded may have another folder.
-        let report =
-            report_on_data(&parts.controller.image(), path, folder, fingerprint, local, None);
+        let report = report_on_data(
+            &parts.controller.image(),
+            path,
+            folder,
+            fingerprint,
+            local,
+            None,
+            &[additions::advice_to_apply(path)],
+        );
         return Ok(SeedReport { warnings: [discarded, report.warnings].concat(), ..report });
     }
     let is_reload = !discarded.is_empty();
@@ -109,11 +124,15 @@ async fn add_to_data(
     fingerprint: &Fingerprint,
     local: LocalSeed<'_>,
 ) -> SeedReport {
-    let added = additions::add(parts, path, folder, fingerprint).await;
-    let obstacle = added.as_ref().err().map(|it| it.trim_end_matches('.'));
+    let (added, failure) = match additions::add(parts, path, folder, fingerprint).await {
+        Ok(added) => (added, None),
+        Err(reason) => (additions::Added::default(), Some(reason)),
+    };
+    let obstacle = failure.as_deref().map(|it| it.trim_end_matches('.'));
+    let image = parts.controller.image();
     let mut report =
-        report_on_data(&parts.controller.image(), path, folder, fingerprint, local, obstacle);
-    report.warnings.extend(added.unwrap_or_default());
+        report_on_data(&image, path, folder, fingerprint, local, obstacle, &added.advice);
+    report.warnings.extend(added.warnings);
     report
 }
 
@@ -163,7 +182,8 @@ fn check_unfinished_load(
 }
 
 /// Returns the report of a broker that serves the cluster's existing data instead of loading its
-/// folder. `obstacle` is the reason why a reload or the additions did not happen.
+/// folder. `obstacle` is the reason why a reload or the additions did not happen, and `advice` has
+/// sentences about the ways to follow a changed folder without a reload.
 fn report_on_data(
     image: &ClusterImage,
     path: &Path,
@@ -171,6 +191,7 @@ fn report_on_data(
     fingerprint: &Fingerprint,
     local: LocalSeed<'_>,
     obstacle: Option<&str>,
+    advice: &[String],
 ) -> SeedReport {
     let shown = path.display();
     let missing = folder.topics.keys().filter(|name| image.topic(name).is_none());
@@ -199,10 +220,10 @@ fn report_on_data(
         }
         StartAction::Unchanged | StartAction::NoData => None,
         StartAction::WarnOfChange => Some(changed(&format!(
-            "{}The broker keeps its current data. To add topics, partitions, configs and schemas \
-             to it, run `ottla apply {shown}`. To delete all of it and load the folder again, start with \
-             {RESEED_OPTION}",
-            obstacle.map(|it| format!("The additions have failed: {it}. ")).unwrap_or_default()
+            "{}The broker keeps its current data. {}To delete all data and load the folder again, \
+             start with {RESEED_OPTION}",
+            obstacle.map(|it| format!("The additions have failed: {it}. ")).unwrap_or_default(),
+            String::from_iter(advice.iter().flat_map(|it| [it.as_str(), ". "]))
         ))),
         StartAction::Vote => Some(changed(&format!(
             "It was not loaded again, because {}. Stop all brokers, and start them with the same \

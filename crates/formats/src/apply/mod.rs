@@ -4,6 +4,7 @@
 //! [`Cluster`], and carry out steps of the same [`plan`]. The schemas are tried out on a registry in
 //! memory, so the plan knows what the real one would refuse.
 
+mod differences;
 mod schemas;
 #[cfg(test)]
 mod tests;
@@ -15,8 +16,9 @@ use ottla_registry::Draft;
 use ottla_types::{Sort as _, SortedMap};
 use serde::{Serialize, Serializer};
 
+pub use self::differences::{Difference, last_argument};
 pub use self::schemas::SchemaPlan;
-pub use self::topics::ClusterTopic;
+pub use self::topics::{ClusterTopic, LOAD_MARK};
 use crate::folder::Folder;
 
 /// What a cluster has of the things that a folder names.
@@ -34,8 +36,10 @@ pub struct Cluster {
 pub struct Plan {
     /// The steps in their order, which has the schemas first.
     pub steps: Vec<Step>,
-    /// The differences that no step can remove.
+    /// The differences that no step can remove, and that forbid all steps.
     pub obstacles: Vec<Obstacle>,
+    /// The differences that stay after the steps. Those of records are up to the caller.
+    pub left: Vec<Difference>,
     /// Where the folder's schemas are in the registry after the steps.
     pub schemas: SchemaPlan,
 }
@@ -81,7 +85,7 @@ pub enum Action {
     CreateTopic(NewTopic),
     /// Raises the number of a topic's partitions.
     AddPartitions { topic: String, from: i32, to: i32 },
-    /// Sets a topic config. `from` is `None` if the cluster does not tell the value.
+    /// Sets a topic config. `from` is `None` if the cluster does not tell the value, or if it stays in effect.
     SetConfig { topic: String, config: String, from: Option<String>, to: String },
 }
 
@@ -114,9 +118,11 @@ pub fn plan(folder: &Folder, cluster: &Cluster) -> Plan {
         &mut steps,
         &mut obstacles,
     );
-    let mut plan = Plan { steps, obstacles, schemas };
+    let mut plan = Plan { steps, obstacles, left: schemas.newer_versions(), schemas };
     for (name, topic) in &folder.topics {
-        match topics::steps(&topic.definition, cluster.topics.get(name), cluster.brokers) {
+        let present = cluster.topics.get(name);
+        plan.left.extend(present.into_iter().flat_map(|it| topics::left(&topic.definition, it)));
+        match topics::steps(&topic.definition, present, cluster.brokers) {
             Ok(steps) => plan.steps.extend(steps),
             Err(reason) => plan.obstacles.push(Obstacle::Topic(name.clone(), reason)),
         }

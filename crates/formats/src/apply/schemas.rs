@@ -8,7 +8,7 @@ use ottla_types::{Sort as _, SortedMap, SortedSet};
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::{Action, Obstacle, Step};
+use super::{Action, Difference, Obstacle, Step};
 use crate::folder::SchemaIds;
 use crate::schemas::client::{context_of, invalid, malformed, segment};
 use crate::schemas::{RegistryClient, RegistryError, SchemaId, SchemaVersion};
@@ -53,8 +53,11 @@ impl SchemaPlan {
             if let (Some(to), Ok(from)) =
                 (folder.given_level(subject), client.compatibility(subject))
                 && from != to
-                && client.set_compatibility(subject, &to).is_ok()
             {
+                if let Err(error) = client.set_compatibility(subject, &to) {
+                    obstacles.push(refusal(subject, "compatibility level", error));
+                    continue;
+                }
                 let action = Action::SetCompatibility { subject: subject.clone(), from, to };
                 steps.push(Step { action, risk: None });
             }
@@ -144,6 +147,21 @@ impl SchemaPlan {
         latest == self.registry.latest_number(subject)
     }
 
+    /// Returns the subjects that have newer versions than the folder's latest, after the steps.
+    pub(super) fn newer_versions(&self) -> Vec<Difference> {
+        let live = self.versions.iter().filter(|(_, version)| !version.is_deleted);
+        let latest = SortedMap::from_iter(live.map(|(key, _)| (&key.0, key)));
+        let client = RegistryClient::of_draft(&self.registry);
+        let difference = |key: &Key| {
+            let version = self.placements.get(key)?.version;
+            let mut newer = client.versions(&key.0).ok()?;
+            newer.retain(|it| *it > version);
+            let subject = key.0.clone();
+            (!newer.is_empty()).then_some(Difference::Versions { subject, version, newer })
+        };
+        latest.into_values().filter_map(difference).collect()
+    }
+
     /// Looks a version up in the copy, after those that it refers to.
     fn find(&mut self, key: &Key, seen: &mut SortedSet<Key>, depth: usize) {
         if depth > MAX_DEPTH || !self.versions.contains_key(key) || !seen.insert(key.clone()) {
@@ -192,15 +210,7 @@ impl SchemaPlan {
             // The obstacle of a shared type is named once, and not for each subject that uses it.
             Err(RegistryError::Invalid(_)) if known_obstacles > 0 && self.request(key).is_err() => {
             }
-            Err(
-                RegistryError::Refused { message: reason, .. } | RegistryError::Invalid(reason),
-            ) => {
-                let (subject, reason) = (&key.0, reason.trim_end_matches('.'));
-                obstacles.push(Obstacle::Schema(format!(
-                    "Subject {subject} refuses its schema: {reason}"
-                )));
-            }
-            Err(error) => obstacles.push(Obstacle::Schema(error.to_string())),
+            Err(error) => obstacles.push(refusal(&key.0, "schema", error)),
         }
     }
 
@@ -254,4 +264,13 @@ impl SchemaPlan {
         }
         Ok(request)
     }
+}
+
+fn refusal(subject: &str, what: &str, error: RegistryError) -> Obstacle {
+    Obstacle::Schema(match error {
+        RegistryError::Refused { message: reason, .. } | RegistryError::Invalid(reason) => {
+            format!("Subject {subject} refuses its {what}: {}", reason.trim_end_matches('.'))
+        }
+        error => error.to_string(),
+    })
 }

@@ -4,7 +4,12 @@ use ottla_config::topics_at_start::TopicAtStart;
 use ottla_config::{Scope, table};
 use ottla_types::{SortedMap, SortedSet};
 
-use super::{Action, NewTopic, Risk, Step};
+use super::{Action, Difference, NewTopic, Risk, Step};
+
+/// The config that a topic has while `ottla apply` loads its records, so that a later run can tell an
+/// interrupted load from a file that has grown. Kafka has no place for a note on a topic, and this value
+/// is harmless: it is one millisecond more than the default.
+pub const LOAD_MARK: (&str, &str) = ("file.delete.delay.ms", "60001");
 
 /// A topic as the cluster has it.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +26,39 @@ pub struct ClusterTopic {
     pub is_empty: bool,
     /// True if its records are known to have no keys.
     pub lacks_keys: bool,
+    /// True if the user may not read its configs.
+    pub hides_configs: bool,
+    /// The `retention.ms` with which a topic keeps the records that a seed has loaded into it.
+    pub suspended_retention: Option<String>,
+    /// The sum of its end offsets, if the folder has records for it.
+    pub written: u64,
+}
+
+impl ClusterTopic {
+    /// Returns true if the topic keeps all its records although it has this config.
+    pub fn suspends(&self, config: &str, value: &str) -> bool {
+        config == "retention.ms"
+            && value != "-1"
+            && self.suspended_retention.as_deref() == Some(value)
+    }
+}
+
+/// Returns the configs of a topic that its line lacks, except those that `ottla apply` sets by itself.
+pub(super) fn left(wanted: &TopicAtStart, present: &ClusterTopic) -> Vec<Difference> {
+    let topic = || wanted.name.clone();
+    if present.hides_configs {
+        return vec![Difference::UnreadConfigs { topic: topic() }];
+    }
+    let others = present.own_configs.iter().filter(|(config, value)| {
+        wanted.settings.iter().all(|(key, _)| key != *config)
+            && ![LOAD_MARK, ("retention.ms", "-1")].contains(&(config.as_str(), value.as_str()))
+    });
+    let difference = |(config, value): (&String, &String)| Difference::Config {
+        topic: topic(),
+        config: config.clone(),
+        value: value.clone(),
+    };
+    others.map(difference).collect()
 }
 
 /// Returns the steps for one topic, or the reason why none would do.
@@ -66,8 +104,10 @@ pub(super) fn steps(
         if present.own_configs.get(config).is_some_and(|own| are_equal(config, own, to)) {
             continue;
         }
-        let from = present.configs.get(config).cloned();
-        let is_risky = !present.is_empty && can_delete_records(config, from.as_deref(), to);
+        let has_effect = !present.suspends(config, to);
+        let from = present.configs.get(config).filter(|_| has_effect).cloned();
+        let is_risky =
+            has_effect && !present.is_empty && can_delete_records(config, from.as_deref(), to);
         let action =
             Action::SetConfig { topic: name.clone(), config: config.clone(), from, to: to.clone() };
         steps.push(Step { action, risk: is_risky.then_some(Risk::DataLoss) });

@@ -29,6 +29,7 @@ impl Folder {
         let mut schemas = DefaultHasher::new();
         self.subjects.registry.records().for_each(|record| record.hash(&mut schemas));
         self.subjects.messages.hash(&mut schemas);
+        format!("{:?}", self.schema_ids.lock()).hash(&mut schemas);
         let of_topic =
             |(name, topic): (&String, _)| Some((name.clone(), source(topic, &schemas, now)?));
         self.topics.iter().filter_map(of_topic).collect()

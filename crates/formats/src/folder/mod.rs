@@ -96,6 +96,11 @@ impl Folder {
         let mut warnings = Vec::new();
         let mut others = Vec::new();
         refuse_yaml(path)?;
+        if path.is_file() {
+            let reason =
+                format!("it is a file, but a seed is a folder. Name the folder that has {TOPICS}");
+            return Err(in_file(path, reason));
+        }
         fs::read_dir(path).map_err(|error| in_file(path, error))?;
         for (name, other) in entries(path)? {
             if name == INCOMPLETE {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use ottla_client::partitioner::partition_of;
 use ottla_client::producer::NewRecord;
+use ottla_registry::MovedSchema;
 use ottla_types::Timestamp;
 
 use super::chunks::{Chunk, Chunker, Target};
@@ -21,7 +22,7 @@ use super::{
     Folder, OFFSETS, Result, SchemaIds, Subjects, Topic, at_line, read_objects, schema_ids,
 };
 use crate::reader::{Form, JsonRecord, LIKELY_SECONDS, OrderCheck, check_partition};
-use crate::schemas::{Encoder, Part, SchemasById};
+use crate::schemas::{Encoder, Part, SchemaId, SchemasById};
 
 const GOES_BACK: &str = "the offset is below an earlier one of its partition, so a group may read \
                          other records than in the source. Remove `offset` from lines that change their partition";
@@ -33,6 +34,17 @@ impl Folder {
     /// Makes [`Self::read_records`] write these ids, for a registry that was not loaded from this folder.
     pub fn use_schema_ids(&self, ids: SchemaIds) {
         *self.schema_ids.lock() = Arc::new(ids);
+    }
+
+    /// Does the same for a registry that has restored the folder's schemas with ids of its own.
+    pub fn follow_schemas(&self, moved: &[MovedSchema]) {
+        let mut ids = SchemaIds::new();
+        for MovedSchema { from, to } in moved {
+            ids.entry(SchemaId::Number(from.0)).or_insert(Some(SchemaId::Number(to.0)));
+            ids.entry(SchemaId::Guid(from.1)).or_insert(Some(SchemaId::Guid(to.1)));
+        }
+        ids.retain(|old, new| *new != Some(*old));
+        self.use_schema_ids(ids);
     }
 
     /// Records without a timestamp get `now`. Returns warnings.

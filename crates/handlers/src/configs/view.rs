@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_config::seed::{is_loader_key, suspends_retention};
+use ottla_config::seed::{SUSPENDED_RETENTION, is_loader_key, suspends_retention};
 use ottla_config::{Config, Definition, Scope, Source, Type, UpdateMode, Value, table, topic};
 use ottla_logging::loggers::LogLevel;
 use ottla_types::{SortedMap, SortedSet};
@@ -124,6 +124,13 @@ pub fn topic_entries(settings: &Settings, config: &Config) -> Vec<Entry> {
             // The synonyms still have the value that the seed suspends, which an export needs.
             if key.name == "retention.ms" && suspends_retention(settings) {
                 entry.value = Some("-1".to_owned());
+            }
+            // `ottla apply` must know which value would leave the retention suspended.
+            if key.name == "retention.ms"
+                && let Some(value) = settings.get(SUSPENDED_RETENTION)
+            {
+                let (name, value) = (SUSPENDED_RETENTION.into(), Some(value.to_string()));
+                entry.synonyms.push(Synonym { name, value, source: ConfigSource::Default });
             }
             entry
         })

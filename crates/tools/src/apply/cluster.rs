@@ -3,11 +3,13 @@
 use ottla_client::consumer::{FetchSettings, RangeReader};
 use ottla_client::offsets::log_offsets;
 use ottla_client::{Client, ClientError, check};
+use ottla_config::seed::SUSPENDED_RETENTION;
 use ottla_formats::apply::{Cluster, ClusterTopic};
 use ottla_formats::folder::Folder;
-use ottla_formats::schemas::client::{context_of, invalid};
+use ottla_formats::schemas::client::{context_of, invalid, segment};
 use ottla_formats::schemas::listing::Listing;
 use ottla_formats::schemas::{RegistryClient, RegistryError};
+use ottla_protocol::ErrorCode;
 use ottla_registry::Draft;
 use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
@@ -56,25 +58,55 @@ pub fn read(
         topics.insert(name.to_owned(), ClusterTopic { partitions, replicas, ..Default::default() });
     }
     read_configs(client, folder, &mut topics)?;
+    count_records(client, folder, &mut topics)?;
     // If the records cannot be read, the plan assumes the worst about them.
     let _ = look_at_records(client, folder, &mut topics);
     let registry = copy_subjects(registry, &folder.subjects.registry)?;
     Ok(Cluster { brokers: metadata.brokers.len(), topics, registry })
 }
 
-/// Reads the configs of the topics whose lines have some.
+/// Reads the configs of the topics. A topic whose line has none needs no permission for that.
 fn read_configs(client: &mut Client, folder: &Folder, topics: &mut Topics) -> Result<(), Failure> {
     let mut wanted = Vec::from_iter(topics.iter_mut());
-    wanted.retain(|(name, _)| !folder.topics[*name].definition.settings.is_empty());
     for some in wanted.chunks_mut(TOPICS_PER_REQUEST) {
         let resources = some.iter().map(|(name, _)| Resource::Topic((*name).clone())).collect();
         for ((name, topic), entries) in some.iter_mut().zip(describe_each(client, resources, true)?)
         {
+            let is_denied =
+                |it: &ClientError| it.code() == Some(ErrorCode::TopicAuthorizationFailed);
+            if folder.topics[*name].definition.settings.is_empty()
+                && entries.as_ref().is_err_and(is_denied)
+            {
+                topic.hides_configs = true;
+                continue;
+            }
             for entry in entries.map_err(|error| explain(name, error))? {
+                if let Some(it) = entry.synonyms.iter().find(|it| &*it.name == SUSPENDED_RETENTION)
+                {
+                    topic.suspended_retention = it.value.as_deref().map(str::to_owned);
+                }
                 let key = || entry.name.to_string();
                 topic.configs.extend(entry.value.as_deref().map(|it| (key(), it.to_owned())));
                 topic.own_configs.extend(own_value(&entry).map(|it| (key(), it.to_owned())));
             }
+        }
+    }
+    Ok(())
+}
+
+/// Adds up the end offsets of each topic that has a file of records.
+fn count_records(client: &mut Client, folder: &Folder, topics: &mut Topics) -> Result<(), Failure> {
+    let mut names = SortedSet::new();
+    for (name, topic) in topics.iter().filter(|(name, _)| folder.topics[*name].has_records()) {
+        names.extend((0..topic.partitions).map(|index| TopicPartition::new(&**name, index)));
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+    for (name, log) in log_offsets(client, &names, false)? {
+        let log = log.map_err(|error| explain(&name.topic, error))?;
+        if let Some(topic) = topics.get_mut(&*name.topic) {
+            topic.written += log.end.max(0).unsigned_abs();
         }
     }
     Ok(())
@@ -148,7 +180,7 @@ fn look_at_records(
     Ok(())
 }
 
-/// Copies the folder's subjects from the registry, with their configs and all that they refer to.
+/// Copies the folder's subjects from the registry, with their configs and modes, and all that they refer to.
 fn copy_subjects(registry: &RegistryClient<'_>, folder: &Draft) -> Result<Draft, RegistryError> {
     let copy = Draft::default();
     let mut known = SortedSet::from_iter(folder.versions().into_iter().map(|it| it.subject));
@@ -160,6 +192,7 @@ fn copy_subjects(registry: &RegistryClient<'_>, folder: &Draft) -> Result<Draft,
     let contexts =
         SortedSet::from_iter(next.iter().map(|it| context_of(it)).filter(|it| !it.is_empty()));
     let scopes = Vec::from_iter(next.iter().map(String::as_str).chain(contexts));
+    let modes = read_modes(&listing, &scopes);
     let global = reader::config("", Ok(listing.get("/config")?));
     for lines in reader::configs(&listing, &scopes).into_iter().chain([global]) {
         for line in lines? {
@@ -184,5 +217,21 @@ fn copy_subjects(registry: &RegistryClient<'_>, folder: &Draft) -> Result<Draft,
             }
         }
     }
+    for (path, mode) in modes {
+        copy.respond("PUT", &format!("{path}?force=true"), mode.as_bytes());
+    }
     Ok(copy)
+}
+
+/// Returns the path and the JSON of the mode of the registry and of each scope that has one. Not every
+/// registry has modes, or shows them to every user, so errors are ignored.
+fn read_modes(listing: &Listing<'_>, scopes: &[&str]) -> Vec<(String, String)> {
+    let own = scopes.iter().filter_map(|it| Some(format!("/mode/{}", segment(it).ok()?)));
+    let paths = Vec::from_iter(own.chain(["/mode".to_owned()]));
+    let modes = listing.get_each(&paths);
+    paths
+        .into_iter()
+        .zip(modes)
+        .filter_map(|(path, it)| Some((path, it.ok()?.to_string())))
+        .collect()
 }

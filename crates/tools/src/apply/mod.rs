@@ -1,7 +1,7 @@
 //! `ottla apply`: brings a running cluster up to a seed folder, and deletes nothing.
 //!
 //! ```text
-//! read the cluster ─▶ plan ─▶ let the brokers validate it, and read the new records ─▶ carry it out
+//! read the cluster ─▶ plan ─▶ let the brokers validate it, and read the records ─▶ carry it out
 //! ```
 //!
 //! `ottla_formats::apply` makes the plan, which a broker with a changed seed follows too.
@@ -15,9 +15,13 @@ use std::path::PathBuf;
 use clap::{Parser, ValueEnum};
 use ottla_client::Client;
 use ottla_client::producer::ProducerSettings;
-use ottla_formats::apply::{self, Action, NewTopic, Obstacle, Plan, Risk, Step};
+use ottla_formats::apply::{
+    self, Action, Cluster, Difference, LOAD_MARK, NewTopic, Obstacle, Plan, Risk, Step,
+    last_argument,
+};
 use ottla_formats::escape::visible;
 use ottla_formats::folder::{Folder, Topic};
+use ottla_types::SortedMap;
 
 use self::requests::Mode;
 use crate::client_config::ClientConfig;
@@ -91,7 +95,12 @@ impl Tool for Options {
         }
         let count = done.len();
         if self.json {
+            done.extend(plan.left.iter().map(|it| serde_json::to_value(it).unwrap_or_default()));
             json_output::print(done, console)?;
+        } else if refusals.is_empty() && result.is_ok() {
+            for difference in &plan.left {
+                let _ = writeln!(console.out, "{}.", visible(&difference.to_string()));
+            }
         }
         if !refusals.is_empty() {
             refusals.iter().for_each(|it| console.note(&visible(it)));
@@ -101,12 +110,7 @@ impl Tool for Options {
         result.map_err(|it| {
             Failure::Message(format!("{it}\nOnly {count} of {total} changes were made."))
         })?;
-        let changes = format!("{count} change{}", if count == 1 { "" } else { "s" });
-        console.note(&match (count, self.dry_run) {
-            (0, _) => "The cluster is up to date.".to_owned(),
-            (_, true) => format!("Without --dry-run, this makes {changes}."),
-            (_, false) => format!("Made {changes}."),
-        });
+        console.note(&summary(count, plan.left.len(), self.dry_run));
         Ok(())
     }
 }
@@ -146,7 +150,7 @@ impl Options {
             (Risk::DataLoss, Action::CreateTopic(_)) => (
                 Allow::DataLoss,
                 "data-loss",
-                "the topic's retention.ms would delete some of these records at once",
+                "the topic's retention could delete some of these records at once",
             ),
             (Risk::DataLoss, _) => {
                 (Allow::DataLoss, "data-loss", "the broker could then delete records")
@@ -165,11 +169,79 @@ fn new_topics(steps: &[Step]) -> impl Iterator<Item = &NewTopic> {
     })
 }
 
+fn note_suspended_retention(cluster: &Cluster, plan: &Plan, console: &mut Console<'_>) {
+    for step in &plan.steps {
+        if let Action::SetConfig { topic, config, to, .. } = &step.action
+            && cluster.topics.get(topic).is_some_and(|it| it.suspends(config, to))
+        {
+            console.note(&format!(
+                "Note: {topic} was loaded from a seed, so it keeps all its records although \
+                 {config} is {to}. Any other value takes effect."
+            ));
+        }
+    }
+}
+
+/// Returns the last line of a run that has made or planned `count` changes, and leaves `left` differences.
+fn summary(count: usize, left: usize, is_dry_run: bool) -> String {
+    let counted = |count, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    let changes = counted(count, "change");
+    let made = match (count, is_dry_run) {
+        (0, _) if left == 0 => return "The cluster is up to date.".to_owned(),
+        (0, _) => "There is nothing to add.".to_owned(),
+        (_, true) => format!("Without --dry-run, this makes {changes}."),
+        (_, false) => format!("Made {changes}."),
+    };
+    match left {
+        0 => made,
+        _ => format!(
+            "{made} The command deletes nothing, so it leaves {}.",
+            counted(left, "difference")
+        ),
+    }
+}
+
+/// Returns the step with the mark of a load, if it creates a topic that has records and can take the mark.
+fn with_mark(step: &Step) -> Step {
+    let mut step = step.clone();
+    if let Action::CreateTopic(new) = &mut step.action
+        && new.records > 0
+    {
+        new.configs.entry(LOAD_MARK.0.to_owned()).or_insert_with(|| LOAD_MARK.1.to_owned());
+    }
+    step
+}
+
 impl Session {
+    /// Reads the files of the topics that exist, and adds their mistakes and missing records to the plan.
+    fn compare_records(&self, cluster: &Cluster, plan: &mut Plan) {
+        let now = self.client.clock().wall();
+        for (name, present) in &cluster.topics {
+            let (topic, written) = (name.clone(), present.written);
+            let is_marked =
+                present.own_configs.get(LOAD_MARK.0).is_some_and(|it| it == LOAD_MARK.1);
+            match records::count(&self.folder, &self.folder.topics[name], present, now) {
+                Ok(records) if records <= written => {}
+                Ok(records) if is_marked => {
+                    let reason = format!(
+                        "An earlier run was stopped after {written} of the {records} records of \
+                         {name}. {}",
+                        advice_to_load_again(&[name])
+                    );
+                    plan.obstacles.push(Obstacle::Topic(topic, reason));
+                }
+                Ok(records) => plan.left.push(Difference::Records { topic, written, records }),
+                Err(reason) => plan.obstacles.push(Obstacle::Topic(topic, reason)),
+            }
+        }
+    }
+
     /// Makes the plan, and checks everything about it that can be checked without a change.
     fn plan(&mut self, console: &mut Console<'_>) -> Result<Plan, Failure> {
         let cluster = cluster::read(&mut self.client, &self.registry, &self.folder)?;
         let mut plan = apply::plan(&self.folder, &cluster);
+        self.compare_records(&cluster, &mut plan);
+        note_suspended_retention(&cluster, &plan, console);
         let mut validated =
             requests::send(&mut self.client, &plan.steps, Mode::Validate, &mut |_| {})?;
         let refused = validated.refusals.into_iter();
@@ -207,33 +279,61 @@ impl Session {
         plan.schemas.carry_out(&plan.steps, &self.registry, done)?;
         self.folder.use_schema_ids(plan.schemas.ids());
         stop_on_signals(&self.client)?;
-        let mut unloaded = Vec::new();
-        let sent =
-            requests::send(&mut self.client, &plan.steps, Mode::Change, &mut |step| match &step
-                .action
-            {
-                Action::CreateTopic(new) if new.records > 0 => {
-                    unloaded.push((step.clone(), new.clone()))
-                }
-                _ => done(step),
-            });
-        // A second run loads no records into existing topics, so they are loaded even after a refusal.
-        for (index, (step, new)) in unloaded.iter().enumerate() {
+        // Names such as `a.b` and `a_b` collide, so they can only be created in the same request.
+        let key = |new: &NewTopic| new.topic.replace('.', "_");
+        let loaded = new_topics(&plan.steps).filter(|it| it.records > 0);
+        let mut loads = SortedMap::from_iter(loaded.map(|it| (key(it), Vec::new())));
+        let mut others = Vec::new();
+        for step in &plan.steps {
+            let own = match &step.action {
+                Action::CreateTopic(new) => loads.get_mut(&key(new)),
+                _ => None,
+            };
+            own.unwrap_or(&mut others).push(step.clone());
+        }
+        self.send(&others, done)?;
+        // One topic at a time, so that an interruption leaves no other without its records.
+        loads.values().try_for_each(|steps| self.create_and_load(steps, done))
+    }
+
+    fn send(&mut self, steps: &[Step], done: &mut dyn FnMut(&Step)) -> Result<(), Failure> {
+        let answers = requests::send(&mut self.client, steps, Mode::Change, done)?;
+        let refusals =
+            Vec::from_iter(answers.refusals.iter().map(|(_, reason)| visible(reason) + "."));
+        if refusals.is_empty() { Ok(()) } else { Err(Failure::Message(refusals.join("\n"))) }
+    }
+
+    fn create_and_load(
+        &mut self,
+        steps: &[Step],
+        done: &mut dyn FnMut(&Step),
+    ) -> Result<(), Failure> {
+        let marked = Vec::from_iter(steps.iter().map(with_mark));
+        // A hosted cluster may forbid the mark's config.
+        let answers = requests::send(&mut self.client, &marked, Mode::Validate, &mut |_| {})?;
+        let sent = if answers.refusals.is_empty() { &marked[..] } else { steps };
+        self.send(sent, &mut |_| {})?;
+        for (index, (step, new)) in steps.iter().zip(new_topics(steps)).enumerate() {
             if let Err(reason) = records::load(&self.folder, new, &self.client, &self.producer) {
-                let names =
-                    Vec::from_iter(unloaded[index..].iter().map(|(_, it)| it.topic.as_str()));
+                let names = Vec::from_iter(new_topics(&steps[index..]).map(|it| &it.topic));
                 return Err(Failure::Message(format!(
-                    "Cannot load the records of {}: {}\nDelete these topics, which lack records, and \
-                     run the command again: {}",
+                    "Cannot load the records of {}: {}\n{}.",
                     new.topic,
                     visible(&reason),
-                    names.join(", ")
+                    advice_to_load_again(&names)
                 )));
+            }
+            // A user who may not change configs leaves the mark, which a topic with all its records can keep.
+            if sent[index] != *step {
+                let _ = requests::remove_mark(&mut self.client, &new.topic);
             }
             done(step);
         }
-        let refusals =
-            Vec::from_iter(sent?.refusals.iter().map(|(_, reason)| visible(reason) + "."));
-        if refusals.is_empty() { Ok(()) } else { Err(Failure::Message(refusals.join("\n"))) }
+        Ok(())
     }
+}
+
+fn advice_to_load_again(topics: &[&String]) -> String {
+    let commands = topics.iter().map(|it| format!("`ottla topics delete {}`", last_argument(it)));
+    format!("Run {}, and apply the folder again", Vec::from_iter(commands).join(" and "))
 }

@@ -1,9 +1,9 @@
-//! Checks the records of a new topic before it is created, and then produces them.
+//! Checks the folder's records before anything changes, and produces those of a new topic.
 
 use ottla_client::Client;
 use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
-use ottla_formats::apply::{NewTopic, Risk};
-use ottla_formats::folder::{Folder, Target};
+use ottla_formats::apply::{ClusterTopic, NewTopic, Risk};
+use ottla_formats::folder::{Folder, Target, Topic};
 use ottla_formats::timestamps::Timestamps;
 use ottla_records::batch::HEADER_LEN;
 use ottla_records::record::Record;
@@ -16,7 +16,8 @@ const LENGTH_BYTES: usize = 5;
 /// `configs` are those that the topic will have. Returns the risk of loading them, and notes.
 ///
 /// Seeded records keep their timestamps. If the cluster's default retention would delete some at once,
-/// the topic gets `retention.ms=-1`. A retention in the topic's own line is a risk instead.
+/// the topic gets `retention.ms=-1`. A retention in the topic's own line is a risk instead, and so is
+/// a `retention.bytes` below the size of a partition.
 pub fn check(
     folder: &Folder,
     new: &mut NewTopic,
@@ -35,8 +36,10 @@ pub fn check(
         ..=now.0.saturating_add(limit("message.timestamp.after.max.ms"));
     let (mut count, mut oldest) = (0, now);
     let name = &new.topic;
-    let notes = read(folder, name, new.partitions.max(1), now, &mut |_, record| {
+    let mut sizes = SortedMap::<i32, usize>::new();
+    let notes = read(folder, name, new.partitions.max(1), now, &mut |partition, record| {
         count += 1;
+        *sizes.entry(partition).or_default() += LENGTH_BYTES + record.body_len;
         let size = HEADER_LEN + LENGTH_BYTES + record.body_len;
         let has_time = keeps_timestamps && record.timestamp.0 >= 0;
         let problem = if size > max_bytes {
@@ -57,14 +60,37 @@ pub fn check(
         Err(format!("a record of {name} {problem}"))
     })?;
     new.records = count;
+    let deletes = config("cleanup.policy").is_none_or(|it| it.contains("delete"));
+    let kept_bytes = usize::try_from(limit("retention.bytes")).unwrap_or(usize::MAX);
+    let risk = (deletes && sizes.values().any(|it| *it > kept_bytes)).then_some(Risk::DataLoss);
     if !keeps_timestamps || timestamps.problem(oldest, now).is_none() {
-        return Ok((None, notes));
+        return Ok((risk, notes));
     }
     if new.configs.contains_key("retention.ms") {
         return Ok((Some(Risk::DataLoss), notes));
     }
     new.configs.insert("retention.ms".to_owned(), "-1".to_owned());
-    Ok((None, notes))
+    Ok((risk, notes))
+}
+
+/// Counts the records in the file of a topic that exists, and fails if a load would find a mistake in it.
+pub fn count(
+    folder: &Folder,
+    topic: &Topic,
+    present: &ClusterTopic,
+    now: Timestamp,
+) -> Result<u64, String> {
+    let line = &topic.definition;
+    let is_compacted =
+        line.settings.iter().any(|(key, it)| key == "cleanup.policy" && it.contains("compact"));
+    let target =
+        Target { is_compacted, ..Target::for_reading(line.partitions.max(present.partitions)) };
+    let mut count = 0;
+    folder.read_records(topic, target, now, &mut |chunk| {
+        count += chunk.records.unsigned_abs();
+        Ok(())
+    })?;
+    Ok(count)
 }
 
 /// Produces the records of a topic that was just created.

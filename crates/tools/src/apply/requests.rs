@@ -3,7 +3,7 @@
 use std::mem::discriminant;
 
 use ottla_client::{Client, ClientError, check};
-use ottla_formats::apply::{Action, NewTopic, Step};
+use ottla_formats::apply::{Action, LOAD_MARK, NewTopic, Step};
 use ottla_protocol::Str;
 use ottla_protocol::messages::create_partitions_request::{
     CreatePartitionsRequest, CreatePartitionsTopic,
@@ -28,6 +28,8 @@ const TIMEOUT_MS: i32 = 9_000;
 const TOPICS_PER_REQUEST: usize = 100;
 /// The resource type of a topic in IncrementalAlterConfigs.
 const TOPIC_RESOURCE: i8 = 2;
+/// The operation that removes a config in that request.
+const DELETE: i8 = 1;
 
 /// Whether the brokers only validate the steps.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -108,6 +110,26 @@ pub fn send(
         }
     }
     Ok(answers)
+}
+
+/// Removes the mark of a load from a topic.
+pub fn remove_mark(client: &mut Client, topic: &str) -> Result<(), ClientError> {
+    let name = LOAD_MARK.0.into();
+    let change =
+        AlterableConfig { name, config_operation: DELETE, value: None, ..Default::default() };
+    let resources = vec![AlterConfigsResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: topic.into(),
+        configs: vec![change.clone()],
+        ..Default::default()
+    }];
+    let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
+    client.retry(|client| {
+        let response: IncrementalAlterConfigsResponse = client.call(&request)?;
+        response.responses.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+    })?;
+    wait_for_changes(client, &Resource::Topic(topic.to_owned()), &[change]);
+    Ok(())
 }
 
 fn verb(action: &Action) -> &'static str {
