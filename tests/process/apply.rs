@@ -251,7 +251,8 @@ fn a_start_names_the_command_that_removes_a_difference() {
     project.write("seed/schemas/users-value.avsc", schema(&["name"]));
     refuses(&project, SEEDED, "current data. The folder's schema is version 1 of users-value");
     project.run("--data-dir=data --schema-registry", "$o schemas delete --version 2 users-value");
-    project.run(SEEDED, "true");
+    project.run(SEEDED, "echo new >> seed/topics.txt; $o faults reset");
+    refuses(&project, SEEDED, "current data. To delete all data");
 }
 
 /// Two topics, of which the first takes a while to load.

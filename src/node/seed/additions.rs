@@ -75,11 +75,14 @@ pub async fn add(
 ) -> Result<Added, String> {
     let image = parts.controller.image();
     // Another broker's registry could register schemas at the same time.
-    let Some(earlier) = marks::stored_fingerprint(&image).filter(|_| image.brokers.len() == 1)
-    else {
+    if image.brokers.len() > 1 {
         return Ok(Added { warnings: Vec::new(), advice: vec![advice_to_apply(path)] });
-    };
+    }
     let (cluster, plan) = make_plan(parts, folder).await?;
+    let Some(earlier) = marks::stored_fingerprint(&image) else {
+        let advice = advice(path, &plan, &|_| true, &|_| true);
+        return Ok(Added { warnings: Vec::new(), advice });
+    };
     folder.use_schema_ids(plan.schemas.ids());
     // What the folder has not changed, the user has deleted or changed on purpose.
     let [topics, records, schemas] = [Section::Topics, Section::Records, Section::Schemas]
@@ -125,7 +128,36 @@ pub async fn add(
     if has_additions || merged != earlier {
         metadata::store(parts, &marks::finish_merge(&parts.controller.image(), &merged)).await?;
     }
-    Ok(Added { warnings, advice: outcome.advice(path, &merged, fingerprint) })
+    Ok(Added { warnings, advice: advice_after_merge(path, &plan, &merged, fingerprint) })
+}
+
+fn advice_after_merge(
+    path: &Path,
+    plan: &Plan,
+    merged: &Fingerprint,
+    new: &Fingerprint,
+) -> Vec<String> {
+    let [topics, schemas] =
+        [Section::Topics, Section::Schemas].map(|it| merged.changed_names(new, it));
+    let is_open_step = |action: &Action| action.topic().is_some_and(|it| topics.contains(it));
+    advice(path, plan, &is_open_step, &|it| match it {
+        Difference::Versions { subject, .. } => schemas.contains(subject),
+        _ => topics.contains(it.name()),
+    })
+}
+
+/// Names the commands that take a plan's open steps, and that remove its open differences.
+fn advice(
+    path: &Path,
+    plan: &Plan,
+    is_open_step: &dyn Fn(&Action) -> bool,
+    is_open: &dyn Fn(&Difference) -> bool,
+) -> Vec<String> {
+    /// A warning is one line, so it names only so many commands.
+    const MAX_SENTENCES: usize = 5;
+    let helps = plan.obstacles.is_empty() && plan.steps.iter().any(|it| is_open_step(&it.action));
+    let left = plan.left.iter().filter(|it| is_open(it)).map(|it| visible(&it.to_string()));
+    helps.then(|| advice_to_apply(path)).into_iter().chain(left).take(MAX_SENTENCES).collect()
 }
 
 async fn make_plan(parts: &BrokerParts, folder: &Arc<Folder>) -> Result<(Cluster, Plan), String> {
@@ -249,21 +281,5 @@ impl Outcome<'_> {
             }
         }
         merged
-    }
-
-    /// Names the commands that remove differences between the `merged` fingerprint and the `new` one.
-    fn advice(&self, path: &Path, merged: &Fingerprint, new: &Fingerprint) -> Vec<String> {
-        /// A warning is one line, so it names only so many commands.
-        const MAX_SENTENCES: usize = 5;
-        let [topics, schemas] =
-            [Section::Topics, Section::Schemas].map(|it| merged.changed_names(new, it));
-        let mut stepped = self.plan.steps.iter().filter_map(|it| it.action.topic());
-        let helps = self.plan.obstacles.is_empty() && stepped.any(|it| topics.contains(it));
-        let left = self.plan.left.iter().filter(|it| match it {
-            Difference::Versions { subject, .. } => schemas.contains(subject),
-            _ => topics.contains(it.name()),
-        });
-        let sentences = helps.then(|| advice_to_apply(path)).into_iter();
-        sentences.chain(left.map(|it| visible(&it.to_string()))).take(MAX_SENTENCES).collect()
     }
 }

@@ -46,6 +46,10 @@ pub async fn load_or_wait(
     };
     let image = parts.controller.image();
     check_unfinished_load(&image, folder, &config)?;
+    let advice = [additions::advice_to_apply(path)];
+    let report = |image: &ClusterImage, obstacle: Option<&str>| {
+        report_on_data(image, path, folder, fingerprint, local, obstacle, &advice)
+    };
     let mut discarded = Vec::new();
     match start_action(&image, local) {
         // There is nothing to load, but the cluster still counts as seeded, so `--reseed` works later.
@@ -66,15 +70,7 @@ pub async fn load_or_wait(
         StartAction::Vote => {
             let all = [&topics[..], metadata::offsets_topic(folder, parts).as_slice()].concat();
             if let Decision::Keep(reason) = reload::decide(parts, folder, &all, local).await? {
-                return Ok(report_on_data(
-                    &image,
-                    path,
-                    folder,
-                    fingerprint,
-                    local,
-                    Some(&reason),
-                    &[],
-                ));
+                return Ok(report(&image, Some(&reason)));
             }
             discarded.push(announce_reload(path, &marks::differences(&image, fingerprint)));
         }
@@ -82,20 +78,12 @@ pub async fn load_or_wait(
             return Ok(add_to_data(parts, path, folder, fingerprint, local).await);
         }
         StartAction::Unchanged | StartAction::WarnOfOtherData => {
-            return Ok(report_on_data(&image, path, folder, fingerprint, local, None, &[]));
+            return Ok(report(&image, None));
         }
     }
     if wait_for_role(parts, local).await? == LoadRole::Serve {
         // The broker that has loaded may have another folder.
-        let report = report_on_data(
-            &parts.controller.image(),
-            path,
-            folder,
-            fingerprint,
-            local,
-            None,
-            &[additions::advice_to_apply(path)],
-        );
+        let report = report(&parts.controller.image(), None);
         return Ok(SeedReport { warnings: [discarded, report.warnings].concat(), ..report });
     }
     let is_reload = !discarded.is_empty();

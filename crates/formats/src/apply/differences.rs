@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::Serialize;
 
+use super::topics::can_delete_records;
+
 /// A difference that stays after all steps. `ottla apply --json` prints these fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "action")]
@@ -47,11 +49,18 @@ impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let argument = last_argument(self.name());
         match self {
-            Self::Config { topic, config, value } => write!(
-                f,
-                "Topic {topic} has {config}={value}, which its line lacks. To remove it, run \
-                 `ottla topics alter --delete-config {config} {argument}`"
-            ),
+            Self::Config { topic, config, value } => {
+                // The default that then applies is unknown, so this assumes the worst.
+                let harm = match can_delete_records(config, None, "0") {
+                    true => ", which may let the broker delete records",
+                    false => "",
+                };
+                write!(
+                    f,
+                    "Topic {topic} has {config}={value}, which its line lacks. To remove it, run \
+                     `ottla topics alter --delete-config {config} {argument}`{harm}"
+                )
+            }
             Self::UnreadConfigs { topic } => write!(
                 f,
                 "Topic {topic} may have configs that its line lacks. To compare them, you need \

@@ -127,7 +127,7 @@ fn are_equal(config: &str, left: &str, right: &str) -> bool {
 
 /// Returns true if the new value lets the broker delete a record that the old value made it keep.
 /// Configs such as `segment.ms` only decide how soon it deletes what it may delete anyway.
-fn can_delete_records(config: &str, from: Option<&str>, to: &str) -> bool {
+pub(super) fn can_delete_records(config: &str, from: Option<&str>, to: &str) -> bool {
     // A negative limit stands for none.
     let limit = |text: &str| text.trim().parse::<u64>().unwrap_or(u64::MAX);
     match config {
