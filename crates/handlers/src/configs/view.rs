@@ -125,11 +125,12 @@ pub fn topic_entries(settings: &Settings, config: &Config) -> Vec<Entry> {
             if key.name == "retention.ms" && suspends_retention(settings) {
                 entry.value = Some("-1".to_owned());
             }
-            // `ottla apply` must know which value would leave the retention suspended.
+            // `ottla apply` must know which value would leave the retention suspended. Other defaults
+            // have the names of the broker's keys, so this one stands out without a key that Kafka lacks.
             if key.name == "retention.ms"
                 && let Some(value) = settings.get(SUSPENDED_RETENTION)
             {
-                let (name, value) = (SUSPENDED_RETENTION.into(), Some(value.to_string()));
+                let (name, value) = (entry.name.clone(), Some(value.to_string()));
                 entry.synonyms.push(Synonym { name, value, source: ConfigSource::Default });
             }
             entry

@@ -3,7 +3,6 @@
 use ottla_client::consumer::{FetchSettings, RangeReader};
 use ottla_client::offsets::log_offsets;
 use ottla_client::{Client, ClientError, check};
-use ottla_config::seed::SUSPENDED_RETENTION;
 use ottla_formats::apply::{Cluster, ClusterTopic};
 use ottla_formats::folder::Folder;
 use ottla_formats::schemas::client::{context_of, invalid, segment};
@@ -21,6 +20,8 @@ use crate::topics::names::is_internal;
 
 /// The source of a config that is set on the topic itself, in DescribeConfigs.
 const OWN: i8 = 1;
+/// The source of a default value.
+const DEFAULT: i8 = 5;
 /// The configs of this many topics are more than 1 MB in a response.
 const TOPICS_PER_REQUEST: usize = 500;
 /// A topic counts as having keys if a record in this many last offsets of a partition has one.
@@ -81,8 +82,9 @@ fn read_configs(client: &mut Client, folder: &Folder, topics: &mut Topics) -> Re
                 continue;
             }
             for entry in entries.map_err(|error| explain(name, error))? {
-                if let Some(it) = entry.synonyms.iter().find(|it| &*it.name == SUSPENDED_RETENTION)
-                {
+                // Only a seeded topic has a default under the topic config's own name.
+                let mut defaults = entry.synonyms.iter().filter(|it| it.source == DEFAULT);
+                if let Some(it) = defaults.find(|it| &*it.name == "retention.ms") {
                     topic.suspended_retention = it.value.as_deref().map(str::to_owned);
                 }
                 let key = || entry.name.to_string();
