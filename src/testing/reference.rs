@@ -89,7 +89,7 @@ const ROUTE_SECTIONS: [(&str, &str, &[&str]); 5] = [
     (
         "Probes and metrics",
         "A probe responds with status 200 if all is well, and otherwise with 503 and the reason. \
-         [Metrics and probes](metrics.md#probes) says what each one checks.",
+         [Monitoring](../operate/monitoring.md#probes) says what each one checks.",
         &["crates/http/src/lib.rs"],
     ),
     (

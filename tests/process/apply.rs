@@ -84,7 +84,7 @@ fn one_impossible_or_risky_step_prevents_all() {
         ("x", "x.jsonl", old, "it is not read"),
     ];
     let mut script = format!(
-        r#"curl --noproxy '*' -fsX PUT -H 'Content-Type: application/json' -d '{{"mode": "READONLY"}}' \
+        r#"ln -s $o curl; ./curl -fsX PUT -H 'Content-Type: application/json' -d '{{"mode": "READONLY"}}' \
                "$OTTLA_SCHEMA_REGISTRY/mode/locked-value" >&2
            $o topics create wide --partitions 2 >&2; {{ {STATE}; }} > before
         "#

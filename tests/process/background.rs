@@ -6,7 +6,6 @@ use std::path::Path;
 use std::process::Stdio;
 
 use ottla_system::sys::os::files;
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::tools::{Finished, finish, ottla};
@@ -60,8 +59,11 @@ fn the_directory_of_a_cluster_is_named_as_such() {
     run(directory.path(), "stop --data-dir .").fails(1, "`ottla cluster`");
 }
 
+#[cfg(unix)]
 #[test]
 fn an_interrupted_wait_says_that_the_broker_goes_on() {
+    use rustix::process::{Pid, Signal, kill_process};
+
     let directory = tempfile::tempdir().unwrap();
     let _cleanup = Cleanup(directory.path());
     // The broker never gets ready, because its controller does not answer.

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use ottla_network::test_client as client;
 use tempfile::TempDir;
 
+#[cfg(unix)]
 mod apply;
 mod background;
 mod client_settings;
