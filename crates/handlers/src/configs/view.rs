@@ -396,7 +396,8 @@ mod tests {
             let entries = topic_entries(&settings(&own), &config);
             let retention = find(&entries, "retention.ms");
             assert_eq!(retention.value.as_deref(), Some(applied));
-            assert_eq!(chain(retention), [format!("retention.ms={} Topic", own[0].1)]);
+            let own = format!("retention.ms={} Topic", own[0].1);
+            assert_eq!(chain(retention), [&own, "retention.ms=60000 Default"]);
         }
     }
 
