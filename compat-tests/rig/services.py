@@ -94,7 +94,7 @@ SERVICES = {
     "billing": Service(software.python(EXAMPLE / "billing.py", *CONFLUENT), FAIL,
                        must_fail=["killed-while-writing", "write-refused", *BAD_RECORDS], may_fail=["killed-after-commit", "stopped"]),
     "seen-too-early": Service(python("seen_too_early.py", KAFKA_PYTHON), FAIL, NEW_DATABASE,
-                              must_fail=["killed-while-writing", "write-refused"], may_fail=["killed-after-commit", "stopped", "broker-away"]),
+                              must_fail=["killed-while-writing", "write-refused"], may_fail=INTERRUPTIONS),
     "endless-commit": Service(python("endless_commit.py"), FAIL, must_fail=["expelled"], may_fail=["broker-away"]),
     "logged-failure": Service(node("logged_failure.js"), FAIL, must_fail=["write-refused"], may_fail=["killed-while-writing", "broker-away"]),
     "double-insert": Service(node("double_insert.js"), FAIL, payments("id INTEGER, cents INTEGER"),
