@@ -462,7 +462,7 @@ def port_in_use(trial: Trial) -> None:
 @under("Port 8081 is in use", OTTLA)
 def registry_port_in_use(trial: Trial) -> None:
     with socket.create_server(("", 8081)):
-        trial.watch(trial.spawn(trial.binary, "--schema-registry"))
+        trial.watch(trial.spawn(trial.binary, "--override", "ottla.schema.registry.listener=:8081"))
         trial.start("ottla.schema.registry.listener=localhost:8082")
         trial.works("register", address="http://localhost:8082", program=PYTHON_REGISTRY)
 
