@@ -2,7 +2,6 @@
 //! broker. The commands come from the program's own help, so a new command is covered at once.
 
 use std::io::{BufRead as _, BufReader};
-use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 
 use crate::tools::{Finished, finish, ottla};
@@ -127,10 +126,8 @@ fn all_commands_behave_alike() {
     for expected in ["produce", "topics create", "groups delete", "acls", "cluster cluster-id"] {
         assert!(commands.iter().any(|command| command.name == expected), "{expected} is missing");
     }
-    // The local port of an open connection refuses connections, and no other test can take it.
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let connection = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-    let closed = connection.local_addr().unwrap().to_string();
+    let (closed, _reserved) = crate::closed_port();
+    let closed = closed.to_string();
     let mut failed = Vec::new();
     // Producers and consumers wait a moment before they report a broker, so several run at once.
     for some in commands.chunks(12) {
@@ -246,9 +243,7 @@ fn errors_until(command: &mut Command, is_complete: &dyn Fn(&str) -> bool) -> St
 
 #[test]
 fn a_command_that_waits_for_a_broker_says_so_and_then_fails() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let connection = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-    let closed = connection.local_addr().unwrap();
+    let (closed, _reserved) = crate::closed_port();
     let done = run(&format!("topics list -b {closed} -X default.api.timeout.ms=1000"));
     // A machine that stalls for the whole second has no time to retry.
     if !done.err.contains("Timed out: ") {

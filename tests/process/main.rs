@@ -53,6 +53,16 @@ use client::Client;
 /// Maximum time to start, to respond, and to end.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// Returns an address that refuses connections, and the sockets that keep other tests from taking it.
+///
+/// The port must come from `bind`. Linux shares the local port of an outgoing connection with
+/// others, so a client that retries that port would sooner or later connect to itself.
+fn closed_port() -> (SocketAddr, [TcpStream; 2]) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    (address, [TcpStream::connect(address).unwrap(), listener.accept().unwrap().0])
+}
+
 /// A broker in a process of its own; killed when it is dropped.
 struct Server {
     process: Child,

@@ -147,9 +147,8 @@ fn plain_records_need_an_answer_only_from_a_registry_that_is_known() {
     let tools = Tools::start(&[]);
     tools.run("produce t", "plain").ok();
     assert_eq!(tools.out("consume t -e --decode"), "plain\n");
-    // The local port of an open connection refuses connections, and no other test can take it.
-    let connection = std::net::TcpStream::connect(tools.0.address).unwrap();
-    let url = format!("http://{}", connection.local_addr().unwrap());
+    let (closed, _reserved) = crate::closed_port();
+    let url = format!("http://{closed}");
     let run = |line| finish(tools.command(line).env("OTTLA_SCHEMA_REGISTRY", &url), "second");
     run("produce t").fails(1, "--raw key,value");
     run("consume t -e --decode").fails(1, "cannot say");

@@ -26,9 +26,6 @@ fn the_status_counts_topics_and_groups_and_fails_without_a_broker() {
     );
     assert_eq!(tools.out("status"), text);
 
-    // A port that is bound but does not listen refuses connections, and no other test can take it.
-    let socket = tokio::net::TcpSocket::new_v4().unwrap();
-    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let line = format!("status --json -b {}", socket.local_addr().unwrap());
-    tools.run(&line, "").fails(1, "Start a broker");
+    let (closed, _reserved) = crate::closed_port();
+    tools.run(&format!("status --json -b {closed}"), "").fails(1, "Start a broker");
 }

@@ -151,7 +151,7 @@ fn the_password_of_the_variables_file_does_not_reach_another_broker() {
     let tools = Tools::with_topic();
     let done = with_file(&mut tools.command("topics list"), file, "");
     assert_eq!((&*done.out, &*done.err), ("t\n", ""));
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (closed, _reserved) = crate::closed_port();
     let done = with_file(&mut ottla(&format!("consume t -b {closed}")), file, "");
     done.fails(1, "pass it with --command-config");
 }
@@ -160,7 +160,7 @@ fn the_password_of_the_variables_file_does_not_reach_another_broker() {
 fn the_health_check_follows_the_variable_unless_it_is_about_a_node() {
     let tools = Tools::with_topic();
     assert!(tools.out("healthcheck").contains(&tools.0.address.to_string()));
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (closed, _reserved) = crate::closed_port();
     let listeners = format!("listeners=PLAINTEXT://{closed},CONTROLLER://127.0.0.1:0");
     tools.run(&format!("healthcheck --override {listeners}"), "").fails(1, "not serving");
     tools.run("healthcheck --in-sync", "").fails(1, "ottla.http.listener");
