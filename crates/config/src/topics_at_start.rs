@@ -109,7 +109,7 @@ pub fn parse_lines(text: &str) -> Result<Vec<(usize, TopicAtStart)>, (usize, Str
     let mut pairs = lines.iter().zip(lines.iter().skip(1));
     let nesting = pairs.find(|(key, next)| key.1.ends_with(':') && indent(next.0) > indent(key.0));
     let yaml = lines.iter().find(|(_, line)| looks_like_yaml(line));
-    if let Some((number, _)) = yaml.or(nesting.map(|(key, _)| key)) {
+    if let Some((number, _)) = yaml.or_else(|| nesting.map(|(key, _)| key)) {
         return Err((*number, NOT_YAML.to_owned()));
     }
     let parse_line = |line: &str| parse(&with_colons_for_columns(line));

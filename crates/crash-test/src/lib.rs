@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Each run has a new broker, which does not know that a crash test is running. The judge is pure, and a
-//! [`profile`] of the service decides all waiting times. The rule throughout is that a doubt never ends in a pass.
+//! profile of the service decides all waiting times. The rule throughout is that a doubt never ends in a pass.
 
 mod control;
 mod faults;
