@@ -1,9 +1,7 @@
 //! `ottla --detach` and `ottla stop`.
 
 use std::fs::File;
-use std::net::TcpListener;
 use std::path::Path;
-use std::process::Stdio;
 
 use ottla_system::sys::os::files;
 use serde_json::Value;
@@ -67,7 +65,7 @@ fn an_interrupted_wait_says_that_the_broker_goes_on() {
     let directory = tempfile::tempdir().unwrap();
     let _cleanup = Cleanup(directory.path());
     // The broker never gets ready, because its controller does not answer.
-    let controller = TcpListener::bind("127.0.0.1:0").unwrap();
+    let controller = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let settings = format!(
         "process.roles=broker\nnode.id=1\nlog.dirs=ottla-data\nlisteners=PLAINTEXT://127.0.0.1:0\n\
          controller.listener.names=CONTROLLER\ncontroller.quorum.voters=2@{}\n",
@@ -76,7 +74,8 @@ fn an_interrupted_wait_says_that_the_broker_goes_on() {
     std::fs::write(directory.path().join("node"), settings).unwrap();
     run(directory.path(), "storage format -t GT-Z8kW7SACifGlBAMiA0w -c node").ok();
     let mut command = ottla("--detach node");
-    let waiting = command.current_dir(&directory).stderr(Stdio::piped()).spawn().unwrap();
+    let waiting =
+        command.current_dir(&directory).stderr(std::process::Stdio::piped()).spawn().unwrap();
     let _connection = controller.accept().unwrap();
     kill_process(Pid::from_child(&waiting), Signal::INT).unwrap();
     let output = waiting.wait_with_output().unwrap();
