@@ -56,6 +56,7 @@ pub fn registry_from_file(
 pub(super) fn registry_of_brokers(
     brokers: ClientConfig,
     config: &mut ClientConfig,
+    usual: services::UsualPort,
     timeout: Duration,
 ) -> Result<RegistryClient<'static>, Failure> {
     let mut later = config.clone();
@@ -64,7 +65,7 @@ pub(super) fn registry_of_brokers(
     proxy(config)?;
     config.skip_registry_tls();
     let find = move || {
-        let url = services::find(&brokers, Service::Registry, timeout)?;
+        let url = services::find(&brokers, Service::Registry, usual, timeout)?;
         remote_registry(&url, &mut later).map_err(|error| error.to_string())
     };
     Ok(RegistryClient::found_later(Box::new(find), timeout))

@@ -12,7 +12,8 @@ use ottla_schemas::Format;
 use super::connection::{registry_from_file, registry_of_brokers, remote_registry};
 use super::copier::Copier;
 use crate::client_config::ClientConfig;
-use crate::target::{REGISTRY_SETTING, services};
+use crate::target::REGISTRY_SETTING;
+use crate::target::services::{self, UsualPort};
 use crate::{Console, Failure};
 
 /// Well below the session timeout of a group, whose heartbeats wait meanwhile.
@@ -64,19 +65,21 @@ impl RegistryOption {
     ) -> Result<Registry, Failure> {
         match self.urls(config) {
             Some(urls) => Ok(Registry::remote(remote_registry(&urls, config)?, timeout)),
-            None => registry_of_brokers(config.clone(), config, timeout),
+            None => {
+                registry_of_brokers(config.clone(), config, UsualPort::WithUsualBroker, timeout)
+            }
         }
     }
 }
 
-/// Returns the registry of the target in `client`, with the credentials in `own`.
+/// Returns the registry of Confluent's tools for the target in `client`, with the credentials in `own`.
 pub fn registry_of_target(
     client: &ClientConfig,
     own: &mut ClientConfig,
 ) -> Result<Registry, Failure> {
     match client.text(REGISTRY_SETTING) {
         Some(urls) => Ok(Registry::remote(remote_registry(urls, own)?, TIMEOUT)),
-        None => registry_of_brokers(client.clone(), own, TIMEOUT),
+        None => registry_of_brokers(client.clone(), own, UsualPort::AlsoInContainer, TIMEOUT),
     }
 }
 

@@ -10,6 +10,7 @@ use hyper::header::HOST;
 use hyper::{Request, StatusCode};
 use ottla_client::services::{Announced, Announcement, INSTANCE_PATH, SERVICES_TAG};
 use ottla_client::{Client, ClientError, ClientSettings, is_loopback_host};
+use ottla_config::images::variables::IMAGE;
 use ottla_config::listeners::SecurityProtocol;
 use ottla_network::HttpClient;
 use ottla_network::client::Security;
@@ -36,7 +37,7 @@ impl Target {
         if let Some(url) = &self.http {
             return Ok(url.clone());
         }
-        find(&self.config(&[]), Service::Http, timeout).map_err(|reason| {
+        find(&self.config(&[]), Service::Http, UsualPort::WithUsualBroker, timeout).map_err(|reason| {
             Failure::Message(format!(
                 "{reason} If the HTTP listener is at another address, name it with --url HOST:PORT."
             ))
@@ -65,10 +66,21 @@ enum Answer {
     Failed(ClientError),
 }
 
+/// `UsualPort` says when a service that the broker does not announce is expected on its usual port.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum UsualPort {
+    /// The broker must be on this computer's default port.
+    WithUsualBroker,
+    /// In the image, the broker can also be elsewhere. People run Confluent's console tools without
+    /// a URL in the container of their registry, where `localhost` has no other server.
+    AlsoInContainer,
+}
+
 /// Returns the URL of the service of the brokers in `config`, or why there is none.
 pub(crate) fn find(
     config: &ClientConfig,
     service: Service,
+    usual: UsualPort,
     timeout: Duration,
 ) -> Result<String, String> {
     let timeout = timeout.clamp(Duration::from_secs(1), MAX_TIMEOUT);
@@ -80,9 +92,10 @@ pub(crate) fn find(
     CLIENT_ID.clone_into(&mut settings.client_id);
     (settings.request_timeout, settings.api_timeout) = (timeout, timeout);
     let is_usual = has_usual_broker(&settings);
+    let is_in_container = usual == UsualPort::AlsoInContainer && std::env::var_os(IMAGE).is_some();
     // The usual port may lead to the very registry that is kept from this command.
-    let may_assume =
-        is_usual && (service == Service::Http || config.withheld(REGISTRY_SETTING).is_none());
+    let may_assume = (is_usual || is_in_container)
+        && (service == Service::Http || config.withheld(REGISTRY_SETTING).is_none());
     let broker = format!("The broker at {}", config.servers_text());
     let instance_at = |host: &str, port| instance_at(host, port, timeout);
 
@@ -109,7 +122,7 @@ pub(crate) fn find(
     }
     // A broker that needs credentials cannot be asked without them. In the other cases, it is known that
     // an Ottla broker on the usual port is not the one that is meant.
-    let is_unknown = matches!(&answer, Answer::Failed(error) if !is_refused(error));
+    let is_unknown = is_usual && matches!(&answer, Answer::Failed(error) if !is_refused(error));
     if may_assume && (is_unknown || instance_at("localhost", usual_port).is_none()) {
         return Ok(format!("http://localhost:{usual_port}"));
     }
