@@ -7,6 +7,7 @@ import argparse
 import contextlib
 import gzip
 import json
+import os
 import re
 import subprocess
 import tempfile
@@ -113,7 +114,7 @@ def unused_settings_are_reported(_: argparse.Namespace) -> None:
     settings = [f"kafkastore.bootstrap.servers=127.0.0.1:{no_broker}", f"listeners=http://127.0.0.1:{port}", "cub.kafka.timeout=0",
                 "kafkastore.init.timeout.ms=1", "kafkastore.topic=other", "kafkastore.topic.replication.factor=1", *(f"{key}=5000" for key in unused)]
     variables = {f"SCHEMA_REGISTRY_{key.upper().replace('.', '_')}": value for key, value in (each.split("=", 1) for each in settings)}
-    done = subprocess.run([software.ottla(), "schema-registry"], env=variables, capture_output=True, text=True, timeout=60, check=False)
+    done = subprocess.run([software.ottla(), "schema-registry"], env=os.environ | variables, capture_output=True, text=True, timeout=60, check=False)
     same(sorted(re.findall(r"the setting (\S+) has no effect", done.stdout + done.stderr)), unused, "reported")
 
 
