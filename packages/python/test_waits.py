@@ -123,7 +123,8 @@ def test_markers_and_aborted_records_do_not_count(broker: ottla.Broker) -> None:
 
 
 def assert_count(broker: ottla.Faults, topic: str, count: int, **options: Any) -> None:
-    broker.wait_for_records(topic, count, **options)
+    if count:  # A wait for 0 records is refused.
+        broker.wait_for_records(topic, count, **options)
     with pytest.raises(TimeoutError, match=rf"it has {count}\."):
         broker.wait_for_records(topic, count + 1, timeout=0.1, **options)
 
