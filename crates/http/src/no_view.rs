@@ -39,7 +39,7 @@ impl View {
         _: &Inspector<'_>,
         _: MatchQuery,
         _: Duration,
-    ) -> Result<(), Refusal> {
+    ) -> Result<serde_json::Value, Refusal> {
         Err(Refusal::not_found("This route needs the feature `records` of the crate ottla."))
     }
 
