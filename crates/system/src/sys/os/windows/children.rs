@@ -2,8 +2,11 @@
 //! to start.
 
 use std::io;
+use std::os::windows::io::AsRawHandle as _;
 use std::os::windows::process::CommandExt as _;
 use std::process::{Child, Command};
+
+use windows_sys::Win32::Foundation::{HANDLE_FLAG_INHERIT, SetHandleInformation};
 
 use crate::sys::os::ChildSignal;
 
@@ -12,7 +15,20 @@ const DETACHED_PROCESS: u32 = 0x8;
 
 /// The child has no console, since even a group of its own would get Ctrl-Break from that.
 pub fn spawn_in_own_group(command: &mut Command) -> io::Result<Child> {
+    keep_standard_handles_private();
     command.creation_flags(DETACHED_PROCESS).spawn()
+}
+
+/// By default a child inherits these handles even if it is given others. Whoever reads this process's
+/// output would then wait until that child has ended. `Stdio::inherit` still works, as it makes a copy.
+#[expect(unsafe_code, reason = "no library of ours has SetHandleInformation")]
+fn keep_standard_handles_private() {
+    for handle in
+        [io::stdin().as_raw_handle(), io::stdout().as_raw_handle(), io::stderr().as_raw_handle()]
+    {
+        // SAFETY: the call changes only a flag, and fails if the process has no such handle.
+        unsafe { SetHandleInformation(handle, HANDLE_FLAG_INHERIT, 0) };
+    }
 }
 
 pub fn signal(_: u32, _: ChildSignal) -> io::Result<()> {
