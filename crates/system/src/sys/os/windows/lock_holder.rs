@@ -22,7 +22,12 @@ impl LockHolder {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 Ok(Some(Self { lock: lock.to_owned() }))
             }
-            locked => locked.and_then(|()| files::unlock(&file)).map(|()| None),
+            Err(error) => Err(error),
+            Ok(()) => {
+                // Closing the file releases the lock too, only later. Wine reports an error after it has unlocked.
+                let _ = files::unlock(&file);
+                Ok(None)
+            }
         }
     }
 
