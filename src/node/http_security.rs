@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_broker::tls::Tls;
 use ottla_config::listeners::SecurityProtocol;
 use ottla_config::{Config, keys};
-#[cfg(feature = "records")]
+#[cfg(feature = "program")]
 use ottla_formats::schemas::RemoteRegistry;
 use ottla_http::{Http, HttpSecurity};
 use ottla_network::Listener;
@@ -72,15 +72,18 @@ pub fn configure(
     }
     Ok(HttpSecurity {
         node: platform.secure.broker_security(),
-        #[cfg(feature = "records")]
+        #[cfg(feature = "program")]
         other_registry: other_registry(config)?,
+        // Without the program, `cargo_features::check` has refused the setting.
+        #[cfg(all(feature = "records", not(feature = "program")))]
+        other_registry: None,
         users: users.map(Arc::clone),
         certificates,
         tls,
     })
 }
 
-#[cfg(feature = "records")]
+#[cfg(feature = "program")]
 fn other_registry(config: &Config) -> Result<Option<RemoteRegistry>, StartError> {
     let url_key = keys::OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_URL;
     let file_key = keys::OTTLA_HTTP_VIEW_SCHEMA_REGISTRY_CONFIG;
