@@ -12,6 +12,8 @@ DELAY_SECONDS = 3
 database = sqlite3.connect("service.db", isolation_level=None)
 database.execute("CREATE TABLE IF NOT EXISTS outbox (id INTEGER PRIMARY KEY, key BLOB, value TEXT, due REAL, sent INTEGER DEFAULT 0)")
 consumer = KafkaConsumer("orders", bootstrap_servers=BROKER, group_id="billing", auto_offset_reset="earliest", enable_auto_commit=False)
+# Without the metadata, kafka-python 3.0 joins twice, and hangs if a poll times out during the second join.
+consumer.partitions_for_topic("orders")
 producer = KafkaProducer(bootstrap_servers=BROKER, acks="all")
 while True:
     records = [record for batch in consumer.poll(timeout_ms=200).values() for record in batch]

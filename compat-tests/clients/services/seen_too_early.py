@@ -9,6 +9,8 @@ from kafka import KafkaConsumer, KafkaProducer
 database = sqlite3.connect("service.db", isolation_level=None)
 database.execute("CREATE TABLE IF NOT EXISTS seen (id INTEGER PRIMARY KEY)")
 consumer = KafkaConsumer("orders", bootstrap_servers=BROKER, group_id="billing", auto_offset_reset="earliest", enable_auto_commit=False)
+# Without the metadata, kafka-python 3.0 joins twice, and hangs if a poll times out during the second join.
+consumer.partitions_for_topic("orders")
 producer = KafkaProducer(bootstrap_servers=BROKER, acks="all")
 while True:
     records = [record for batch in consumer.poll(timeout_ms=1000).values() for record in batch]
