@@ -16,9 +16,9 @@ use crate::subject::{DEFAULT_CONTEXT, qualify};
 /// The id and GUID that a schema has in a draft, and those that it has in the registry.
 #[derive(Clone, Copy, Debug)]
 pub struct MovedSchema {
-    /// In the draft.
+    /// The schema has this id and GUID in the draft.
     pub from: (i32, Uuid),
-    /// In the registry.
+    /// The schema has this id and GUID in the registry.
     pub to: (i32, Uuid),
 }
 

@@ -30,7 +30,7 @@ pub fn outline(text: &str, max_depth: usize) -> Option<Vec<Span>> {
 
 #[derive(Default)]
 struct Outline {
-    /// Only the first `count` are in use.
+    /// Only the first `count` spans are in use.
     spans: Vec<Span>,
     count: u32,
     /// This is the index of the innermost open span. Its `next` is the index of the one around it.

@@ -208,7 +208,7 @@ impl Types {
         self.types.values()
     }
 
-    /// By its full name.
+    /// Returns the id of the type with this full name.
     pub fn find(&self, name: &str) -> Option<TypeId> {
         match self.types.get_index_of(name) {
             Some(index) => Some(TypeId { is_builtin: self.is_builtin, index }),
@@ -222,7 +222,7 @@ impl Types {
         (has_prefix && !self.is_builtin).then(|| &*BUILTIN)
     }
 
-    /// By its full name.
+    /// Returns the message type with this full name.
     pub fn message(&self, name: &str) -> Option<&Type> {
         Some(self.get(self.find(name)?)).filter(|found| !found.is_enum)
     }
