@@ -1,7 +1,10 @@
 //! `kafka-avro-console-producer` and its kin. The check `console-schemas` compares them with Confluent's.
 
+use std::io::{Read as _, copy};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+
 use crate::schemas::{AVRO, PROTOBUF, Registry, ZOE};
-use crate::tools::finish;
+use crate::tools::{finish, ottla};
 
 const FIRST: &str = "--from-beginning --max-messages 1";
 
@@ -24,6 +27,38 @@ fn each_format_is_registered_written_and_printed_without_other_output() {
         .fails(1, "not AVRO");
     let by_class = "console-consumer --formatter io.confluent.kafka.formatter.AvroMessageFormatter";
     assert_eq!(registry.out(&format!("{by_class} --topic avro {FIRST}")), ZOE);
+}
+
+/// Returns an address that leads to `broker` only after the first question for its registry has failed.
+fn down_at_first(broker: SocketAddr) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        let mut clients = listener.incoming().flatten();
+        clients.by_ref().find(|mut client| {
+            let mut request = [0; 256];
+            let length = client.read(&mut request).unwrap_or(0);
+            String::from_utf8_lossy(&request[..length]).contains("ottla-faults")
+        });
+        for client in clients {
+            let server = TcpStream::connect(broker).unwrap();
+            let back = (server.try_clone().unwrap(), client.try_clone().unwrap());
+            for (mut from, mut to) in [(client, server), back] {
+                std::thread::spawn(move || copy(&mut from, &mut to));
+            }
+        }
+    });
+    address
+}
+
+#[test]
+fn in_the_image_a_producer_waits_for_its_broker_before_it_chooses_a_registry() {
+    let registry = Registry::start();
+    let broker = down_at_first(registry.tools.0.address);
+    let options = format!("--bootstrap-server {broker} --topic t --property value.schema={AVRO}");
+    let mut producer = ottla(&format!("avro-console-producer {options}"));
+    finish(producer.env("OTTLA_IMAGE", "true"), ZOE).ok();
+    assert_eq!(registry.out("consume t -e --decode"), ZOE);
 }
 
 #[test]

@@ -55,19 +55,23 @@ impl RegistryOption {
 
     /// Returns the registry of the target in `config`.
     pub fn client(&self, config: &mut ClientConfig) -> Result<Registry, Failure> {
-        self.client_within(config, TIMEOUT)
+        self.client_within(config, UsualPort::EvenWithoutResponse, TIMEOUT)
+    }
+
+    /// Does the same for a command that writes the registry's ids into records.
+    pub fn client_of_producer(&self, config: &mut ClientConfig) -> Result<Registry, Failure> {
+        self.client_within(config, UsualPort::AfterResponse, TIMEOUT)
     }
 
     fn client_within(
         &self,
         config: &mut ClientConfig,
+        usual: UsualPort,
         timeout: Duration,
     ) -> Result<Registry, Failure> {
         match self.urls(config) {
             Some(urls) => Ok(Registry::remote(remote_registry(&urls, config)?, timeout)),
-            None => {
-                registry_of_brokers(config.clone(), config, UsualPort::WithUsualBroker, timeout)
-            }
+            None => registry_of_brokers(config.clone(), config, usual, timeout),
         }
     }
 }
@@ -218,7 +222,7 @@ impl EncodingOptions {
         };
         // The user has not asked for this look-up, so warnings about it would only confuse.
         let earlier_warnings = config.warnings.len();
-        let registry = self.registry.client_within(config, timeout);
+        let registry = self.registry.client_within(config, UsualPort::EvenWithoutResponse, timeout);
         config.warnings.truncate(earlier_warnings);
         registry.ok()
     }
@@ -247,7 +251,7 @@ impl EncodingOptions {
         let file = self.schemas_from_config.as_deref();
         let (source, warnings) = registry_from_file(urls, file).map_err(Failure::Message)?;
         config.warnings.extend(warnings);
-        let target = self.registry.client(config)?;
+        let target = self.registry.client_of_producer(config)?;
         Ok(Some(Copier::new(Registry::remote(source, TIMEOUT), target, to, self.raw_parts())))
     }
 
@@ -280,7 +284,7 @@ impl EncodingOptions {
             (None, None) => return Ok(encoders),
             (subject, _) => subject,
         };
-        let registry = self.registry.client(config)?;
+        let registry = self.registry.client_of_producer(config)?;
         for (part, subject, version, message) in [
             (Part::Key, &self.key_subject, None, &self.files.key_message),
             (Part::Value, subject, self.schema_version.and_then(|it| it.0), &self.files.message),

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use ottla_config::Sources;
 use ottla_config::flags::Flags;
-use ottla_config::images::variables::IMAGE;
+use ottla_config::images::variables::Variables;
 use ottla_config::listeners::SecurityProtocol;
 use ottla_config::providers::resolve_properties;
 use ottla_types::HostPort;
@@ -67,9 +67,16 @@ fn read_file(path: &Path, source: Source, spelling: Spelling) -> Result<Properti
     Ok(properties)
 }
 
+/// Returns true if this process runs in Ottla's image.
+pub(super) fn is_in_image() -> bool {
+    Variables(&Sources::from_process(None, Vec::new()).env).is_in_image()
+}
+
 /// In Ottla's image, the variables that configure the broker also say where it listens.
 fn container_broker() -> Option<String> {
-    var_os(IMAGE)?;
+    if !is_in_image() {
+        return None;
+    }
     let flags = Flags { skips_lookup: true, ..Flags::default() };
     let config = flags.load(&Sources::from_process(None, Vec::new())).ok()?;
     let listeners = &config.node().listeners;

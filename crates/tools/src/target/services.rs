@@ -10,7 +10,6 @@ use hyper::header::HOST;
 use hyper::{Request, StatusCode};
 use ottla_client::services::{Announced, Announcement, INSTANCE_PATH, SERVICES_TAG};
 use ottla_client::{Client, ClientError, ClientSettings, is_loopback_host};
-use ottla_config::images::variables::IMAGE;
 use ottla_config::listeners::SecurityProtocol;
 use ottla_network::HttpClient;
 use ottla_network::client::Security;
@@ -19,6 +18,7 @@ use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_system::sys::clock::{SystemClock, within};
 use ottla_types::HostPort;
 
+use super::process::is_in_image;
 use super::{REGISTRY_SETTING, Service, Target};
 use crate::client_config::property::Property;
 use crate::client_config::{ClientConfig, DEFAULT_PORT};
@@ -37,7 +37,7 @@ impl Target {
         if let Some(url) = &self.http {
             return Ok(url.clone());
         }
-        find(&self.config(&[]), Service::Http, UsualPort::WithUsualBroker, timeout).map_err(|reason| {
+        find(&self.config(&[]), Service::Http, UsualPort::EvenWithoutResponse, timeout).map_err(|reason| {
             Failure::Message(format!(
                 "{reason} If the HTTP listener is at another address, name it with --url HOST:PORT."
             ))
@@ -69,10 +69,13 @@ enum Answer {
 /// `UsualPort` says when a service that the broker does not announce is expected on its usual port.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UsualPort {
-    /// The broker must be on this computer's default port.
-    WithUsualBroker,
-    /// In the image, the broker can also be elsewhere. People run Confluent's console tools without
-    /// a URL in the container of their registry, where `localhost` has no other server.
+    /// The broker must be on this computer's default port, and may be down.
+    EvenWithoutResponse,
+    /// That broker must have responded. One that is down can come back with a registry of its own,
+    /// in which the ids in the records that a producer has encoded meanwhile mean other schemas.
+    AfterResponse,
+    /// Confluent's console tools wait for that response. In the image, their broker can also be
+    /// elsewhere: people run them without a URL in the container of their registry.
     AlsoInContainer,
 }
 
@@ -92,14 +95,11 @@ pub(crate) fn find(
     CLIENT_ID.clone_into(&mut settings.client_id);
     (settings.request_timeout, settings.api_timeout) = (timeout, timeout);
     let is_usual = has_usual_broker(&settings);
-    let is_in_container = usual == UsualPort::AlsoInContainer && std::env::var_os(IMAGE).is_some();
-    // The usual port may lead to the very registry that is kept from this command.
-    let may_assume = (is_usual || is_in_container)
-        && (service == Service::Http || config.withheld(REGISTRY_SETTING).is_none());
+    let is_in_container = usual == UsualPort::AlsoInContainer && is_in_image();
     let broker = format!("The broker at {}", config.servers_text());
     let instance_at = |host: &str, port| instance_at(host, port, timeout);
 
-    let answer = ask(settings);
+    let answer = ask(&settings, usual == UsualPort::AlsoInContainer);
     if let Answer::Broker(host, Some(announcement)) = &answer {
         let announced =
             if service == Service::Http { &announcement.http } else { &announcement.registry };
@@ -120,9 +120,13 @@ pub(crate) fn find(
             ));
         }
     }
+    // The usual port may lead to the very registry that is kept from this command.
+    let may_assume = (is_usual || is_in_container)
+        && (usual == UsualPort::EvenWithoutResponse || matches!(answer, Answer::Broker(..)))
+        && (service == Service::Http || config.withheld(REGISTRY_SETTING).is_none());
     // A broker that needs credentials cannot be asked without them. In the other cases, it is known that
     // an Ottla broker on the usual port is not the one that is meant.
-    let is_unknown = is_usual && matches!(&answer, Answer::Failed(error) if !is_refused(error));
+    let is_unknown = matches!(&answer, Answer::Failed(error) if !is_refused(error));
     if may_assume && (is_unknown || instance_at("localhost", usual_port).is_none()) {
         return Ok(format!("http://localhost:{usual_port}"));
     }
@@ -205,8 +209,12 @@ fn candidates(
     [at_broker, as_bound, usual].into_iter().flatten()
 }
 
-fn ask(settings: ClientSettings) -> Answer {
-    ask_with(&mut Client::new(settings.clone(), SystemClock::shared(), Box::new(|_| {})), &settings)
+fn ask(settings: &ClientSettings, waits: bool) -> Answer {
+    let mut client = Client::new(settings.clone(), SystemClock::shared(), Box::new(|_| {}));
+    if waits && let Err(error) = client.retry(|client| client.any().map(drop)) {
+        return Answer::Failed(error);
+    }
+    ask_with(&mut client, settings)
 }
 
 fn ask_with(client: &mut Client, settings: &ClientSettings) -> Answer {
