@@ -1,6 +1,6 @@
 //! `kafka-avro-console-producer` and its kin. The check `console-schemas` compares them with Confluent's.
 
-use std::io::{Read as _, copy};
+use std::io::copy;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use crate::schemas::{AVRO, PROTOBUF, Registry, ZOE};
@@ -29,18 +29,12 @@ fn each_format_is_registered_written_and_printed_without_other_output() {
     assert_eq!(registry.out(&format!("{by_class} --topic avro {FIRST}")), ZOE);
 }
 
-/// Returns an address that leads to `broker` only after the first question for its registry has failed.
+/// Returns an address that leads to `broker` only after more attempts than fit into a second.
 fn down_at_first(broker: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
-        let mut clients = listener.incoming().flatten();
-        clients.by_ref().find(|mut client| {
-            let mut request = [0; 256];
-            let length = client.read(&mut request).unwrap_or(0);
-            String::from_utf8_lossy(&request[..length]).contains("ottla-faults")
-        });
-        for client in clients {
+        for client in listener.incoming().flatten().skip(15) {
             let server = TcpStream::connect(broker).unwrap();
             let back = (server.try_clone().unwrap(), client.try_clone().unwrap());
             for (mut from, mut to) in [(client, server), back] {
@@ -59,6 +53,15 @@ fn in_the_image_a_producer_waits_for_its_broker_before_it_chooses_a_registry() {
     let mut producer = ottla(&format!("avro-console-producer {options}"));
     finish(producer.env("OTTLA_IMAGE", "true"), ZOE).ok();
     assert_eq!(registry.out("consume t -e --decode"), ZOE);
+}
+
+#[test]
+fn a_producer_without_a_url_says_that_it_waits_for_its_broker_for_max_block_ms() {
+    let options =
+        format!("--bootstrap-server 127.0.0.1:1 --topic t --property value.schema={AVRO}");
+    let done =
+        finish(&mut ottla(&format!("avro-console-producer {options} --max-block-ms 500")), ZOE);
+    done.fails(1, "Retrying for up to 0.5 s. Start a broker");
 }
 
 #[test]

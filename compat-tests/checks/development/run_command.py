@@ -398,11 +398,13 @@ def need_namespaces() -> None:
         raise software.Missing(reason)
 
 
-def a_producer_assumes_no_registry_while_its_broker_is_down(binary: Path) -> None:
+def a_command_that_writes_assumes_no_registry_while_its_broker_is_down(binary: Path) -> None:
     need_namespaces()
     with network.loopback_only(), new_user(binary) as user:
-        _, errors = user.call("ottla", "produce", "orders", "--subject=orders-value", text="7\n", code=1)
-        expect("localhost:9092 cannot be asked for its schema registry", errors)
+        for command in ("produce orders --subject=orders-value", "schemas register orders-value - --type=avro", "schemas delete orders-value",
+                        "schemas compatibility orders-value NONE"):
+            _, errors = user.call("ottla", *command.split(), text='"long"\n', code=1)
+            expect("localhost:9092 cannot be asked for its schema registry", errors)
 
 
 def the_usual_ports_are_on_both_loopback_addresses_or_refused(binary: Path) -> None:
@@ -509,7 +511,7 @@ QUICK_STEPS = [
 OTHER_STEPS = [the_usual_ports_are_on_both_loopback_addresses_or_refused, the_first_process_of_a_container_reaps_orphans, spring_boot_reads_the_variables,
                ctrl_c_arrives_once_through_the_launcher_of_npm, no_use_of_the_broker_is_denied, the_report_has_all_topics_that_were_created_automatically,
                only_a_broker_that_keeps_its_data_writes_files_as_it_stops, the_variables_of_the_manual_lead_frameworks_away_from_another_broker,
-               spring_boot_gets_the_ca_and_the_login, spring_boot_can_still_pass_them_by_itself, a_producer_assumes_no_registry_while_its_broker_is_down]
+               spring_boot_gets_the_ca_and_the_login, spring_boot_can_still_pass_them_by_itself, a_command_that_writes_assumes_no_registry_while_its_broker_is_down]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -124,7 +124,7 @@ impl Options {
             return Err(Failure::Message(format!("{}.\nNothing was changed.", visible(file))));
         }
         let name = self.cluster.name(&config)?;
-        let registry = self.registry.client_of_producer(&mut config)?;
+        let registry = self.registry.client_of_writer(&mut config)?;
         let producer = config.producer(&ProducerSettings::default())?;
         if producer.acks == 0 {
             return Err(Failure::Usage(

@@ -14,10 +14,12 @@ use super::line_writer::{BUFFER_BYTES, ItemSender, LineInput, OnRefusal, Origin,
 use super::lines::LineFormat;
 use super::schema_reader::SchemaReader;
 use crate::client_config::ClientConfig;
-use crate::target::Arguments;
+use crate::target::{Arguments, REGISTRY_SETTING};
 use crate::{
     Console, Failure, Given, Properties, Tool, pairs, read_properties, set, warn_of_others,
 };
+
+const CLIENT_ID: &str = "console-producer";
 
 /// Writes each line of the standard input to a topic, as one record.
 #[derive(Debug, Parser)]
@@ -143,7 +145,7 @@ impl Tool for Options {
             buffer_memory: BUFFER_BYTES,
             ..Default::default()
         })?;
-        let client = config.client("console-producer")?;
+        let client = config.client(CLIENT_ID)?;
         let input = LineInput {
             topic,
             max_len: settings.max_request_size.saturating_mul(expansion),
@@ -200,6 +202,10 @@ impl Options {
         let format = format_of_reader(&self.line_reader)
             .ok_or_else(|| Failure::Message(format!("{} is not supported", self.line_reader)))?;
         let mut config = ClientConfig::new(reading);
+        // Without a URL, only the broker can tell which registry is its own.
+        if config.text(REGISTRY_SETTING).is_none() && client.text(REGISTRY_SETTING).is_none() {
+            client.await_broker(CLIENT_ID)?;
+        }
         let reader = SchemaReader::new(format, topic, registry(&mut config, client)?, &mut config)?;
         warn_of_unread(config, &LineFormat::PROPERTIES, console.err)?;
         Ok(Some(reader))

@@ -187,11 +187,12 @@ pub fn look_up_cluster(client: &mut Client) -> Result<MetadataResponse, Failure>
         .map_err(explain_connection)
 }
 
-fn retry_briefly(
+/// Repeats `call` for as long as a broker that has just been started may need.
+pub(crate) fn retry_briefly<T>(
     client: &mut Client,
     may_pass: &dyn Fn(&ClientError) -> bool,
-    call: &dyn Fn(&mut Client) -> Result<MetadataResponse, ClientError>,
-) -> Result<MetadataResponse, ClientError> {
+    call: &dyn Fn(&mut Client) -> Result<T, ClientError>,
+) -> Result<T, ClientError> {
     let deadline = client.clock().monotonic() + FIRST_CONTACT_TIMEOUT;
     loop {
         match call(client) {

@@ -283,7 +283,13 @@ impl Tool for Options {
             Action::Delete(deletion) => &deletion.settings,
         };
         let mut config = ClientConfig::new(&settings.properties()?);
-        let registry = self.registry.client(&mut config)?;
+        let registry = match self.action {
+            Action::List { .. }
+            | Action::Show { .. }
+            | Action::Check { .. }
+            | Action::Compatibility { level: None, .. } => self.registry.client(&mut config)?,
+            _ => self.registry.client_of_writer(&mut config)?,
+        };
         config.skip_connection();
         for note in config.into_notes()? {
             console.note(&format!("Note: {note}"));

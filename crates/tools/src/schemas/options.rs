@@ -58,8 +58,8 @@ impl RegistryOption {
         self.client_within(config, UsualPort::EvenWithoutResponse, TIMEOUT)
     }
 
-    /// Does the same for a command that writes the registry's ids into records.
-    pub fn client_of_producer(&self, config: &mut ClientConfig) -> Result<Registry, Failure> {
+    /// Does the same for a command that changes the registry, or writes its ids into records.
+    pub fn client_of_writer(&self, config: &mut ClientConfig) -> Result<Registry, Failure> {
         self.client_within(config, UsualPort::AfterResponse, TIMEOUT)
     }
 
@@ -251,7 +251,7 @@ impl EncodingOptions {
         let file = self.schemas_from_config.as_deref();
         let (source, warnings) = registry_from_file(urls, file).map_err(Failure::Message)?;
         config.warnings.extend(warnings);
-        let target = self.registry.client_of_producer(config)?;
+        let target = self.registry.client_of_writer(config)?;
         Ok(Some(Copier::new(Registry::remote(source, TIMEOUT), target, to, self.raw_parts())))
     }
 
@@ -284,7 +284,7 @@ impl EncodingOptions {
             (None, None) => return Ok(encoders),
             (subject, _) => subject,
         };
-        let registry = self.registry.client_of_producer(config)?;
+        let registry = self.registry.client_of_writer(config)?;
         for (part, subject, version, message) in [
             (Part::Key, &self.key_subject, None, &self.files.key_message),
             (Part::Value, subject, self.schema_version.and_then(|it| it.0), &self.files.message),

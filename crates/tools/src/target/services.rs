@@ -22,6 +22,7 @@ use super::process::is_in_image;
 use super::{REGISTRY_SETTING, Service, Target};
 use crate::client_config::property::Property;
 use crate::client_config::{ClientConfig, DEFAULT_PORT};
+use crate::records::topic_options::retry_briefly;
 use crate::{Failure, NO_BROKER_ADVICE};
 
 /// Fault rules skip this client id, so a rule for all requests cannot keep `ottla faults` from removing it.
@@ -72,10 +73,10 @@ pub(crate) enum UsualPort {
     /// The broker must be on this computer's default port, and may be down.
     EvenWithoutResponse,
     /// That broker must have responded. One that is down can come back with a registry of its own,
-    /// in which the ids in the records that a producer has encoded meanwhile mean other schemas.
+    /// and a command that writes would then have used or changed another cluster's schemas.
     AfterResponse,
-    /// Confluent's console tools wait for that response. In the image, their broker can also be
-    /// elsewhere: people run them without a URL in the container of their registry.
+    /// In the image, that broker can also be elsewhere. People run Confluent's console tools without
+    /// a URL in the container of their registry.
     AlsoInContainer,
 }
 
@@ -99,7 +100,7 @@ pub(crate) fn find(
     let broker = format!("The broker at {}", config.servers_text());
     let instance_at = |host: &str, port| instance_at(host, port, timeout);
 
-    let answer = ask(&settings, usual == UsualPort::AlsoInContainer);
+    let answer = ask(&settings, usual != UsualPort::EvenWithoutResponse);
     if let Answer::Broker(host, Some(announcement)) = &answer {
         let announced =
             if service == Service::Http { &announcement.http } else { &announcement.registry };
@@ -211,7 +212,8 @@ fn candidates(
 
 fn ask(settings: &ClientSettings, waits: bool) -> Answer {
     let mut client = Client::new(settings.clone(), SystemClock::shared(), Box::new(|_| {}));
-    if waits && let Err(error) = client.retry(|client| client.any().map(drop)) {
+    let connect = |client: &mut Client| client.any().map(drop);
+    if waits && let Err(error) = retry_briefly(&mut client, &ClientError::may_pass, &connect) {
         return Answer::Failed(error);
     }
     ask_with(&mut client, settings)
