@@ -37,7 +37,7 @@ def java_class_path():
     recipe = jars.name + optional_jars.name + "".join(each.read_text() for each in sources)
     classes = named("classes", recipe)
     # The warnings of `classfile` are about annotations in Spring's jars.
-    flags = ["-J-XX:TieredStopAtLevel=1", "--release", "17", "-Xlint:all,-classfile", "-Werror"]
+    flags = ["-J-XX:TieredStopAtLevel=1", "--release", "25", "-Xlint:all,-classfile", "-Werror"]
     with _java_lock:
         once(classes, recipe, lambda: sh(["javac", *flags, "-cp", f"{jars}/*:{optional_jars}/*", "-d", classes, *sources]))
     return f"{classes}:{JAVA}/src/main/resources:{jars}/*"

@@ -107,7 +107,7 @@ def go_library_has_only_portable_files_for_other_systems(_directory):
 
 def node_library(_directory):
     with libraries.misleading_environment() as environment:
-        node = software.venv(software.NODE).with_name("node")
+        node = software.node_program()
         environment.update(FRAMEWORKS=str(software.node_modules(*NODE_FRAMEWORKS)), CERTIFICATES=str(certificates.directory()))
         for file in "test/ottla.test.mjs", "test/reports.test.mjs":
             software.sh([node, file], cwd=libraries.node_package(), env=environment, timeout=SUITE_SECONDS)

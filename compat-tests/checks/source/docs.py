@@ -75,7 +75,7 @@ def searches_find_their_pages(_pages: list[PurePosixPath], _files: list[PurePosi
     """Each line of searches.tsv has a query, and a page that must be among its first three results in the site that was just built."""
     theme = software.REPOSITORY / "packages/site-theme"
     wanted = dict(line.split("\t") for line in (theme / "searches.tsv").read_text().splitlines())
-    node = software.venv(software.NODE).with_name("node")
+    node = software.node_program()
     results = json.loads(software.sh([node, theme / "try-search.js", software.REPOSITORY / "target/site/html/search.json", *wanted]))
     missed = [f"{query}: {found}, and not {page}" for (query, page), found in zip(wanted.items(), results, strict=True)
               if not any(location.startswith(page) for location in found)]
