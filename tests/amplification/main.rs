@@ -2,8 +2,6 @@
 //! thousands of times. The memory that the broker needs must be a small multiple of the request and
 //! of one response.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};

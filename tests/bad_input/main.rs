@@ -4,8 +4,6 @@
 //! broker that runs there without topics, for example Apache Kafka; with UPDATE=1, they write its
 //! responses to the script.
 
-#![expect(clippy::unwrap_used, reason = "tests")]
-
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};

@@ -6,7 +6,7 @@
 //! with the settings below and without groups; with UPDATE=1, its responses are written to the
 //! scripts.
 
-#![expect(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests of a real broker")]
+#![expect(clippy::disallowed_methods, reason = "tests of a real broker")]
 
 use std::net::SocketAddr;
 use std::path::Path;

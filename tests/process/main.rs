@@ -1,6 +1,6 @@
 //! The program in a process of its own: output, signals, variables.
 
-#![expect(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests of a real process")]
+#![expect(clippy::disallowed_methods, reason = "tests of a real process")]
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};

@@ -5,7 +5,8 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
-use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
 
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
@@ -99,7 +100,8 @@ fn a_blocked_log_output_does_not_affect_the_broker() {
 #[test]
 fn sigquit_logs_the_state_and_sighup_stops_cleanly() {
     // If the tests run under `nohup`, the broker would inherit its "ignore"; a handler is not inherited.
-    signal_hook::flag::register(signal_hook::consts::SIGHUP, Default::default()).unwrap();
+    signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::new(AtomicBool::new(false)))
+        .unwrap();
     let mut server = Server::start(Stdio::piped(), Stdio::null());
     let lines = BufReader::new(server.process.stdout.take().unwrap()).lines();
     let mut lines = lines.map(Result::unwrap);

@@ -36,10 +36,18 @@ def libraries() -> dict[Path, str]:
     return {Path(name): message["target"]["name"] for message in messages for name in message.get("filenames", []) if name.endswith(".rlib")}
 
 
+def without_type_arguments(name: str) -> str:
+    """`<Vec<u8>>::extend::<I>` becomes `Vec::extend`."""
+    name, changes = name.replace("->", ""), 1
+    while changes:
+        name, changes = re.subn(r"(?:::|(?<=\w))<[^<>]*>|<([^<>]*)>", r"\1", name)
+    return name
+
+
 def functions(library: Path) -> list[Function]:
-    """Those in Rust. Their names lack the types for which they were compiled, so the copies of one have the same name."""
+    """Those in Rust. The copies of a generic function have the same name."""
     symbols = software.sh(["nm", "--print-size", "--demangle", "--defined-only", "--quiet", library])
-    return [Function(name, int(size, 16)) for size, name in re.findall(r"^\w+ (\w+) [tTW] (.*::.*)$", symbols, re.MULTILINE)]
+    return [Function(without_type_arguments(name), int(size, 16)) for size, name in re.findall(r"^\w+ (\w+) [tTW] (.*::.*)$", symbols, re.MULTILINE)]
 
 
 def count_crates() -> int:

@@ -181,7 +181,7 @@ mod tests {
     fn is_kept(capacity: usize, is_in_use: bool) -> bool {
         let mut buffer = BytesMut::with_capacity(capacity);
         buffer.put_bytes(7, 2000);
-        let _request = Some(buffer.split_to(2000)).filter(|_| is_in_use);
+        let _request = is_in_use.then_some(buffer.split_to(2000));
         release_if_empty(&mut buffer);
         assert_eq!(buffer.capacity(), 0);
         SPARES.with(|it| it.iter().find_map(Cell::take)).is_some_and(|it| it.capacity() == capacity)

@@ -123,7 +123,7 @@ impl Batch {
         for record in &self.records {
             let width = if self.place.0 == Kind::Compacted { 4 } else { 0 };
             let text = format!("{}:{:0width$}", record.producer, record.number);
-            let value = Some(text.as_bytes()).filter(|_| !record.is_tombstone);
+            let value = (!record.is_tombstone).then_some(text.as_bytes());
             let header = record.is_tombstone.then_some((&b"id"[..], Some(text.as_bytes())));
             let (timestamp, key) = (Timestamp(record.timestamp), Some(record.key.as_bytes()));
             batch.append_with_headers(timestamp, key, value, header.into_iter());

@@ -218,7 +218,7 @@ impl PartitionDirectory {
 
 fn parse_replica(name: &str) -> Option<TopicPartition> {
     let (topic, partition) = name.rsplit_once('-')?;
-    Some(TopicPartition::new(topic, parse_number(partition, 1)?)).filter(|_| !topic.is_empty())
+    (!topic.is_empty()).then_some(TopicPartition::new(topic, parse_number(partition, 1)?))
 }
 
 /// A number as names have it, padded with zeros to `width`. Files are found again by what their names

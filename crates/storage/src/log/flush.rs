@@ -164,7 +164,7 @@ impl Log {
         self.epochs.file_to_sync(&mut files)?;
         let changes = self.folder.changes();
         let (path, changed) = (&*self.folder.path, changes > self.names_synced);
-        let dir = Some(path).filter(|_| changed);
+        let dir = changed.then_some(path);
         // The directory's own name must be durable, too.
         let parent = path.parent().filter(|_| self.dir_is_new);
         let dirs = dir.into_iter().chain(parent).map(Path::to_owned).collect();

@@ -48,8 +48,8 @@ impl AbortedTransaction {
         let fields = [self.producer_id.0, self.first_offset.0, self.last_offset.0];
         let fields = fields.into_iter().chain([self.last_stable_offset.0]);
         let (_, into) = bytes.as_mut_slice().split_at_mut(2);
-        for (into, field) in into.chunks_exact_mut(8).zip(fields) {
-            into.copy_from_slice(&field.to_be_bytes());
+        for (into, field) in into.as_chunks_mut().0.iter_mut().zip(fields) {
+            *into = field.to_be_bytes();
         }
         bytes
     }
@@ -60,9 +60,7 @@ impl AbortedTransaction {
         if version != [0, 0] {
             return Err(damaged("unknown version of an entry"));
         }
-        let mut fields = rest
-            .chunks_exact(8)
-            .map(|field| i64::from_be_bytes(field.try_into().unwrap_or_default()));
+        let mut fields = rest.as_chunks().0.iter().copied().map(i64::from_be_bytes);
         let mut next = || fields.next().ok_or_else(|| damaged("entry is cut off"));
         Ok(Self {
             producer_id: ProducerId(next()?),
@@ -247,7 +245,7 @@ impl TransactionIndex {
             let wanted = usize::try_from(self.len - position).unwrap_or(usize::MAX).min(page.len());
             let bytes = page.get_mut(..wanted).unwrap_or_default();
             on_miss.read_exact_at(&file, bytes, position)?;
-            for entry in bytes.chunks_exact(ENTRY_LEN) {
+            for entry in bytes.as_chunks::<ENTRY_LEN>().0 {
                 if !more(position, &AbortedTransaction::read(entry)?) {
                     return Ok(());
                 }

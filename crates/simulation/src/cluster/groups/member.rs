@@ -93,7 +93,7 @@ pub struct Member {
 /// Runs one member after another in a slot of the group.
 pub async fn run(client: Client, group: Group, slot: usize) {
     let mut refused = None;
-    for life in 0.. {
+    for life in 0..=u32::MAX {
         let is_classic = refused.map_or_else(
             || prefers_classic(&client) != client.misbehaves(8),
             |protocol| protocol == Protocol::Consumer,

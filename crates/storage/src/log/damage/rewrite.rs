@@ -272,7 +272,7 @@ impl Log {
         let Some(segment) = self.segment_mut(base).filter(|_| is_current) else { return Ok(false) };
         for damage in rewrite.damage.iter_mut().filter(|it| it.stage == Stage::Suspect) {
             let confirmed = Damage { stage: Stage::Confirmed, ..damage.clone() };
-            segment.update_damage(damage, Some(&confirmed).filter(|_| !refuted.contains(damage)));
+            segment.update_damage(damage, (!refuted.contains(damage)).then_some(&confirmed));
             *damage = confirmed;
         }
         let Some(first) = refuted.first() else { return Ok(true) };
@@ -392,7 +392,7 @@ impl Log {
         }
         let Some(segment) = self.segment_mut(damage.base) else { return Ok(()) };
         let lasting = Damage { kind: DamageKind::Corrupt, stage: Stage::NoCopy, ..damage.clone() };
-        segment.update_damage(damage, Some(&lasting).filter(|_| damage.kind != DamageKind::Gap));
+        segment.update_damage(damage, (damage.kind != DamageKind::Gap).then_some(&lasting));
         if damage.kind == DamageKind::Gap {
             segment.set_trust(Trust::Sparse);
             let noted = self.gaps.add(&self.folder, damage.offsets.clone());

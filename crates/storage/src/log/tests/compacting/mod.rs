@@ -564,7 +564,7 @@ fn work(bench: &Bench, written: &mut Written) -> Result<(), ()> {
             let value = format!("{half}.{round}");
             let key = format!("k{}", round % 4);
             let deleted = half == 1 && round == 13;
-            let value = Some(value).filter(|_| !deleted);
+            let value = (!deleted).then_some(value);
             let bytes = pairs(BatchOptions::default(), START, &[(&key, value.as_deref())]);
             written.records.push((log.log_end_offset().0, key, value));
             append(&mut log, bytes).map_err(drop)?;
