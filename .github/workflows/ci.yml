@@ -30,7 +30,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - &rust
-        run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+        run: rustup toolchain install 1.100 --profile minimal --component clippy,rustfmt && rustup default 1.100
       - &room
         name: Make room for builds and images
         run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet /usr/share/swift
@@ -52,6 +52,8 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - *rust
+      - &languages
+        uses: ./.github/actions/languages
       - *cache
       - run: .ci/run --sudo lint
 
@@ -62,6 +64,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - *rust
+      - *languages
       - *room
       - *cache
       # As root, each check installs its own packages. Ubuntu has none of micromamba, and its Compose 1 is older than the runner's engine.
@@ -91,6 +94,7 @@ jobs:
           # The check `operations` upgrades from the last release.
           fetch-depth: 0
       - *rust
+      - *languages
       - *room
       - *tools
       - *access
@@ -111,7 +115,8 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v5
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
+      - *languages
       - run: compat-tests/run unit stored-data
       - run: compat-tests/run packages --profile dev --step wheel
 
@@ -124,7 +129,8 @@ jobs:
       CARGO_PROFILE_DEV_DEBUG: "false"
     steps:
       - uses: actions/checkout@v5
-      - run: rustup toolchain install 1.95 --profile minimal --target x86_64-pc-windows-gnu && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal --target x86_64-pc-windows-gnu && rustup default 1.100
+      - *languages
       - run: sudo apt-get update -q && sudo apt-get install -y -q gcc-mingw-w64-x86-64-win32
       - name: Compile, pack, and gather what the tests on Windows need
         run: |
@@ -150,7 +156,7 @@ jobs:
     timeout-minutes: 120
     env:
       # What users of the Rust library have. The kit covers the build with MinGW.
-      RUSTUP_TOOLCHAIN: 1.95-x86_64-pc-windows-msvc
+      RUSTUP_TOOLCHAIN: 1.100-x86_64-pc-windows-msvc
       CARGO_INCREMENTAL: "0"
       CARGO_PROFILE_DEV_DEBUG: "false"
     # One command in each step, since PowerShell goes on after a failure.
@@ -160,17 +166,7 @@ jobs:
         with:
           name: windows-kit
           path: target/kit
-      - uses: actions/setup-python@v6
-        with:
-          # The kit's wheels are for this version.
-          python-version: "3.11"
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 22
-      - uses: actions/setup-java@v5
-        with:
-          distribution: temurin
-          java-version: 17
+      - *languages
       - run: rustup toolchain install ${{ env.RUSTUP_TOOLCHAIN }} --profile minimal --no-self-update
       - run: python compat-tests/run-on-windows target/kit
       - if: ${{ !cancelled() }}
@@ -186,9 +182,10 @@ jobs:
     timeout-minutes: 300
     steps: &build
       - uses: actions/checkout@v5
+      - *languages
       - if: github.ref_type == 'tag'
         run: packages/release check "$GITHUB_REF_NAME"
-      - run: rustup toolchain install 1.95 --profile minimal --component llvm-tools && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal --component llvm-tools && rustup default 1.100
       - name: Fail rather than build without profile-guided optimisation
         run: echo PGO=required >> "$GITHUB_ENV"
       # The later steps pack this binary.
@@ -242,9 +239,7 @@ jobs:
         with:
           name: windows-packages
           path: target/publish
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 24
+      - *languages
       - run: sudo apt-get update -q && sudo apt-get install -y -q buildah skopeo
       # It runs the plugins of Maven and npm, so it gets no secret, and not the variables with which npm's trusted publishing logs in.
       - run: env -u ACTIONS_ID_TOKEN_REQUEST_URL -u ACTIONS_ID_TOKEN_REQUEST_TOKEN packages/release assemble
@@ -286,7 +281,8 @@ jobs:
     timeout-minutes: 300
     steps:
       - uses: actions/checkout@v5
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
+      - *languages
       - run: packages/build crate
       - run: packages/release publish crates
         env:

@@ -25,6 +25,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: ./.github/actions/languages
       - run: packages/site build
       - name: Find out whether the repository has Pages
         id: pages
