@@ -163,13 +163,16 @@ def need(*commands):
         sh([*install, *(DEBIAN[command] for command in missing)], env=environment)
 
 
-def need_rust_component(subcommand, component):
-    if subprocess.run(["cargo", subcommand, "--version"], capture_output=True).returncode == 0:
-        return
+def add_rust_component(component: str, program: str) -> None:
     if not can_install():
-        raise Missing(f"needs cargo {subcommand}; rustup component add {component}")
+        raise Missing(f"needs {program}; rustup component add {component}")
     with _locks["cargo"]:
         sh(["rustup", "component", "add", component])
+
+
+def need_rust_component(subcommand, component):
+    if subprocess.run(["cargo", subcommand, "--version"], capture_output=True).returncode != 0:
+        add_rust_component(component, f"cargo {subcommand}")
 
 
 def named(kind, recipe):
@@ -307,8 +310,21 @@ def node_program() -> Path:
         return conda(f"nodejs={NODE_VERSION}") / "node"
 
 
+@functools.cache
+def node_directory() -> Path:
+    """A directory with only Node's commands, which can come first on a PATH without hiding other programs."""
+    directory = named("node", str(node_program()))
+
+    def link() -> None:
+        for name in ("node", "npm", "npx"):
+            (directory / name).symlink_to(node_program().with_name(name))
+
+    with _locks["conda"]:
+        return once(directory, "links", link)
+
+
 def node_environment():
-    return {**os.environ, "PATH": f"{node_program().parent}:{os.environ['PATH']}"}
+    return {**os.environ, "PATH": f"{node_directory()}:{os.environ['PATH']}"}
 
 
 def node_modules(*packages):

@@ -1,4 +1,4 @@
-"""A Rust that compiles for other systems: rustup's if it has their standard libraries, otherwise conda-forge's."""
+"""What Cargo needs to compile for other systems."""
 
 import os
 import shutil
@@ -7,42 +7,24 @@ from pathlib import Path
 from rig import software
 from rig.software import sh
 
-MACOS = "aarch64-apple-darwin"
 TARGET_DIR = (software.WORK / "cross").resolve()
-CONDA_RUST = "1.96.0"
 
 
-def conda_rust() -> Path:
-    host = sh(["rustc", "--print", "host-tuple"]).strip()
-    packages = [f"{name}={CONDA_RUST}" for name in ("rust", "rust-src", f"rust-std-{host}", f"rust-std-{MACOS}")]
-    recipe = " ".join(packages)
-    directory = software.named("rust", recipe).resolve()
-    create = ["micromamba", "create", "-q", "-y", "-p", directory / "env", "--override-channels", "-c", "conda-forge", "--no-deps", *packages]
-    return software.once(directory, recipe, lambda: sh(create)) / "env"
+def need_target(target: str) -> None:
+    """Installs the standard library for `target`, unless Rust has it."""
+    if Path(sh(["rustc", "--print", "target-libdir", "--target", target]).strip()).is_dir():
+        return
+    if not (software.can_install() and shutil.which("rustup")):
+        raise software.Missing(f"needs Rust for another system; rustup target add {target}")
+    sh(["rustup", "target", "add", target])
 
 
-class Toolchain:
-    """One compiler for all of `targets`, so that they share their macros and build scripts."""
+def environment(*tool_directories: Path) -> dict[str, str]:
+    path = os.pathsep.join(map(str, [*tool_directories, os.environ["PATH"]]))
+    return {**os.environ, "PATH": path, "CARGO_PROFILE_DEV_DEBUG": "false", "CARGO_INCREMENTAL": "0"}
 
-    def __init__(self, *targets: str) -> None:
-        if shutil.which("rustup") and set(targets) <= set(sh(["rustup", "target", "list", "--installed"]).split()):
-            self.conda = None
-        elif shutil.which("micromamba"):
-            self.conda = conda_rust()
-        else:
-            raise software.Missing(f"needs Rust for other systems; rustup target add {' '.join(targets)}")
 
-    def environment(self, *tool_directories: Path) -> dict[str, str]:
-        path = [*tool_directories, *([self.conda / "bin"] if self.conda else []), os.environ["PATH"]]
-        environment = {**os.environ, "PATH": os.pathsep.join(map(str, path)), "CARGO_PROFILE_DEV_DEBUG": "false", "CARGO_INCREMENTAL": "0"}
-        if self.conda:
-            # For all targets, or each would rebuild the macros that they share.
-            environment["RUSTC_BOOTSTRAP"] = "1"
-        return environment
-
-    def flags(self, target: str) -> list[str]:
-        """For a subcommand of Cargo."""
-        flags = ["--locked", "--target", target, "--target-dir", str(TARGET_DIR)]
-        if self.conda and target != MACOS:
-            flags.append("-Zbuild-std")
-        return flags
+def flags(target: str) -> list[str]:
+    """For a subcommand of Cargo."""
+    need_target(target)
+    return ["--locked", "--target", target, "--target-dir", str(TARGET_DIR)]

@@ -51,15 +51,15 @@ def runtime(package: str) -> Path:
 
 
 def python() -> Path:
-    return runtime("python=3.11") / "python.exe"
+    return runtime("python=3.15") / "python.exe"
 
 
 def java() -> Path:
-    return runtime("openjdk=17") / "Library/lib/jvm/bin/java.exe"
+    return runtime("openjdk=25") / "Library/lib/jvm/bin/java.exe"
 
 
 def node() -> Path:
-    return runtime("nodejs=22") / "node.exe"
+    return runtime("nodejs=26") / "node.exe"
 
 
 def drive_c() -> Path:

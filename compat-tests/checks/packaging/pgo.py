@@ -90,9 +90,9 @@ def run(arguments: argparse.Namespace) -> tuple[int, int, int]:
 def run_on_a_tiny_workspace() -> tuple[int, int, int]:
     software.need_linux("the sections of the binary")
     software.need("nm")
-    if "LLVM_PROFDATA" not in os.environ:
-        [major] = re.findall(r"LLVM version: (\d+)", sh(["rustc", "-vV"]))
-        os.environ["LLVM_PROFDATA"] = str(software.conda(f"llvm-tools={major}") / "llvm-profdata")
+    profdata = Path(sh(["rustc", "--print", "target-libdir"]).strip()).with_name("bin") / "llvm-profdata"
+    if "LLVM_PROFDATA" not in os.environ and not profdata.exists():
+        software.add_rust_component("llvm-tools", "llvm-profdata")
     steps = [the_profile_reaches_a_library, a_second_call_does_nothing, a_new_profile_compiles_the_dependencies_again,
              a_failed_training_fails_each_build, without_the_right_tool_the_build_is_plain_or_fails]
     with tempfile.TemporaryDirectory() as scratch:

@@ -1,9 +1,9 @@
 """Links the program for macOS on arm64, and runs the one for Linux on arm64 under qemu.
 
 The program for macOS is not run, and its tests are only type-checked. Zig compiles the C libraries and links, so no SDK is needed.
-The standard libraries come from rustup if it has them, otherwise from conda-forge.
+The standard libraries come from rustup.
 The image's static binary is built by docker/compile, with Debian's GCC.
-On Linux, records of all codecs must survive kill -9. The check needs rustup's targets or micromamba."""
+On Linux, records of all codecs must survive kill -9."""
 
 import argparse
 import random
@@ -13,12 +13,13 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from rig import add_option, software
+from rig import add_option, software, toolchain
 from rig.broker import Broker
 from rig.software import sh
 from rig.steps import require, run_steps, select_steps
-from rig.toolchain import MACOS, TARGET_DIR, Toolchain
+from rig.toolchain import TARGET_DIR
 
+MACOS = "aarch64-apple-darwin"
 LINUX = "aarch64-unknown-linux-gnu"
 SYSROOT = Path("/usr/aarch64-linux-gnu")
 # The linker of Zig 0.15 crashes on the objects of aws-lc for macOS.
@@ -41,7 +42,6 @@ exports:
 
 
 def cargo(subcommand, target, *flags):
-    toolchain = Toolchain(MACOS, LINUX)
     environment = toolchain.environment(software.venv(*ZIG).parent.resolve())
     sh(["cargo-zigbuild", subcommand, *toolchain.flags(target), *flags], cwd=software.REPOSITORY, env=environment)
 
@@ -112,10 +112,8 @@ def static_arm64_binary_of_the_image_links_and_serves() -> None:
     software.need("aarch64-linux-gnu-gcc")
     if not (SYSROOT / "lib/libc.a").exists():
         software.need("arm64 headers")
-    toolchain = Toolchain(MACOS, LINUX)
+    toolchain.need_target(LINUX)
     environment = toolchain.environment() | {"CARGO_TARGET_DIR": str(TARGET_DIR)}
-    if toolchain.conda:
-        environment["CARGO_UNSTABLE_BUILD_STD"] = "std"
     binary = sh(["bash", software.REPOSITORY / "docker/compile", "dev", "--arm64"], env=environment).splitlines()[-1]
     require("INTERP" not in sh(["aarch64-linux-gnu-readelf", "--program-headers", binary]), "it needs a loader, which the small image lacks")
     keeps_records_of_all_codecs_through_a_kill(binary)

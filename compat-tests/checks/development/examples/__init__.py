@@ -52,7 +52,7 @@ def setup_for(language: str) -> str:
     modules = software.node_modules(*NODE_PACKAGES)
     # This copy of the library has no binary. With CI, the test runners print their results once instead of redrawing the terminal.
     # The warning is one that KafkaJS causes with any broker.
-    return (f"export PATH={software.node_program().parent}:$PATH OTTLA_BINARY=$(command -v ottla) CI=true npm_config_update_notifier=false "
+    return (f"export PATH={software.node_directory()}:$PATH OTTLA_BINARY=$(command -v ottla) CI=true npm_config_update_notifier=false "
             "NODE_OPTIONS=--disable-warning=TimeoutNegativeWarning; "
             f"mkdir node_modules; ln -s {modules}/* {modules}/.bin node_modules/; cp -r {libraries.node_package()} node_modules/ottla")
 

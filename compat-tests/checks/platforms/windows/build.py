@@ -3,9 +3,9 @@
 import re
 from pathlib import Path
 
-from rig import software, wine
+from rig import software, toolchain, wine
 from rig.steps import require
-from rig.toolchain import TARGET_DIR, Toolchain
+from rig.toolchain import TARGET_DIR
 
 TARGET = "x86_64-pc-windows-gnu"
 # Parts of Windows 10. The libraries of MinGW and of Visual C++ are not.
@@ -23,7 +23,6 @@ NOT_UNDER_WINE = [
 
 
 def cargo(subcommand: str, *flags: str) -> None:
-    toolchain = Toolchain(TARGET)
     environment = {**toolchain.environment(), "CARGO_TARGET_X86_64_PC_WINDOWS_GNU_RUNNER": "wine"}
     software.sh(["cargo", subcommand, *toolchain.flags(TARGET), *flags], cwd=software.REPOSITORY, env=environment, quiet=False)
 
@@ -41,8 +40,7 @@ def imports_only_system_libraries(binary: Path) -> None:
 
 
 def clippy() -> None:
-    if not Toolchain(TARGET).conda:
-        software.need_rust_component("clippy", "clippy")
+    software.need_rust_component("clippy", "clippy")
     # No other crate has code for only one system. With MinGW, the allowed lint also reports initializers that are `const`.
     cargo("clippy", "--package", "ottla-system", "--no-deps", "--", "-D", "warnings", "-A", "clippy::missing_const_for_thread_local")
 

@@ -23,9 +23,9 @@ from publishing import names
 from publishing.release import VERSION, Release
 
 # The workflow and rig/wine.py install this version.
-PYTHON_VERSION = "3.11"
+PYTHON_VERSION = "3.15"
 # The kit has its own Maven, since the version decides which plugins the repository must have.
-MAVEN_VERSION = "3.9.9"
+MAVEN_VERSION = "3.10.3"
 
 
 def create(binary: Path, directory: Path) -> Path:
@@ -71,8 +71,7 @@ def add_python(kit: Path) -> None:
 
 def add_node(kit: Path, release: Release) -> None:
     project = new_project("vitest", kit)
-    # Only in TypeScript does Vitest translate `await using` for Node 22.
-    shutil.copy(software.CLIENTS / "node/waits.test.mjs", project / "waits.test.mts")
+    shutil.copy(software.CLIENTS / "node/waits.test.mjs", project)
     [library] = release.files("npm-library/*.tgz")
     [binary] = release.files("npm-binaries/*.tgz")
     # --force, since npm applies --os only to optional packages. With addresses in the lock file, any npm finds the files in the cache.
@@ -82,9 +81,7 @@ def add_node(kit: Path, release: Release) -> None:
     sh([*install, "--package-lock-only", binary, f"ottla@file:{library}", *faults.NODE_FRAMEWORKS], cwd=project, env=environment)
     sh([*install, "--cache", kit / "npm-cache"], cwd=project, env=environment)
     shutil.rmtree(project / "node_modules")
-    # The library's tests have `await using`, which Node 22 lacks.
-    sh([libraries.node_package() / "node_modules/.bin/tsc", "--allowJs", "--noCheck", "--noResolve", "--target", "es2022", "--module", "preserve",
-        "--rootDir", libraries.NPM / "test", "--outDir", kit / "node-tests", *libraries.NPM.glob("test/*js")], cwd=kit, env=environment)
+    shutil.copytree(libraries.NPM / "test", kit / "node-tests")
 
 
 def maven_distribution() -> Path:
