@@ -1,4 +1,4 @@
-//! Compares the codec with the crate kafka-protocol, which was generated from Kafka 4.1's
+//! Compares the codec with the crate kafka-protocol, which was generated from Kafka 4.4's
 //! definitions: both must read and write the same bytes for every message and version that both
 //! have.
 
@@ -57,17 +57,17 @@ theirs! {
     BrokerRegistrationRequest BrokerRegistrationResponse ConsumerGroupDescribeRequest
     ConsumerGroupDescribeResponse ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse
     ConsumerProtocolAssignment ConsumerProtocolSubscription ControllerRegistrationRequest
-    ControllerRegistrationResponse CreateAclsRequest CreateAclsResponse
-    CreateDelegationTokenRequest CreateDelegationTokenResponse CreatePartitionsRequest
-    CreatePartitionsResponse CreateTopicsRequest CreateTopicsResponse DefaultPrincipalData
-    DeleteAclsRequest DeleteAclsResponse DeleteGroupsRequest DeleteGroupsResponse
-    DeleteRecordsRequest DeleteRecordsResponse DeleteShareGroupOffsetsRequest
-    DeleteShareGroupOffsetsResponse DeleteShareGroupStateRequest DeleteShareGroupStateResponse
-    DeleteTopicsRequest DeleteTopicsResponse DescribeAclsRequest DescribeAclsResponse
-    DescribeClientQuotasRequest DescribeClientQuotasResponse DescribeClusterRequest
-    DescribeClusterResponse DescribeConfigsRequest DescribeConfigsResponse
-    DescribeDelegationTokenRequest DescribeDelegationTokenResponse DescribeGroupsRequest
-    DescribeGroupsResponse DescribeLogDirsRequest DescribeLogDirsResponse DescribeProducersRequest
+    ControllerRegistrationResponse CreateAclsRequest CreateAclsResponse CreateDelegationTokenRequest
+    CreateDelegationTokenResponse CreatePartitionsRequest CreatePartitionsResponse
+    CreateTopicsRequest CreateTopicsResponse DefaultPrincipalData DeleteAclsRequest
+    DeleteAclsResponse DeleteGroupsRequest DeleteGroupsResponse DeleteRecordsRequest
+    DeleteRecordsResponse DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse
+    DeleteShareGroupStateRequest DeleteShareGroupStateResponse DeleteTopicsRequest
+    DeleteTopicsResponse DescribeAclsRequest DescribeAclsResponse DescribeClientQuotasRequest
+    DescribeClientQuotasResponse DescribeClusterRequest DescribeClusterResponse
+    DescribeConfigsRequest DescribeConfigsResponse DescribeDelegationTokenRequest
+    DescribeDelegationTokenResponse DescribeGroupsRequest DescribeGroupsResponse
+    DescribeLogDirsRequest DescribeLogDirsResponse DescribeProducersRequest
     DescribeProducersResponse DescribeQuorumRequest DescribeQuorumResponse
     DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsResponse
     DescribeTopicPartitionsRequest DescribeTopicPartitionsResponse DescribeTransactionsRequest
@@ -93,15 +93,18 @@ theirs! {
     ResponseHeader SaslAuthenticateRequest SaslAuthenticateResponse SaslHandshakeRequest
     SaslHandshakeResponse ShareAcknowledgeRequest ShareAcknowledgeResponse ShareFetchRequest
     ShareFetchResponse ShareGroupDescribeRequest ShareGroupDescribeResponse
-    ShareGroupHeartbeatRequest ShareGroupHeartbeatResponse SnapshotFooterRecord
-    SnapshotHeaderRecord SyncGroupRequest SyncGroupResponse TxnOffsetCommitRequest
-    TxnOffsetCommitResponse UnregisterBrokerRequest UnregisterBrokerResponse UpdateFeaturesRequest
+    ShareGroupHeartbeatRequest ShareGroupHeartbeatResponse SnapshotFooterRecord SnapshotHeaderRecord
+    StreamsGroupDescribeRequest StreamsGroupDescribeResponse StreamsGroupHeartbeatRequest
+    StreamsGroupHeartbeatResponse StreamsGroupTopologyDescriptionUpdateRequest
+    StreamsGroupTopologyDescriptionUpdateResponse SyncGroupRequest SyncGroupResponse
+    TxnOffsetCommitRequest TxnOffsetCommitResponse UnregisterBrokerRequest UnregisterBrokerResponse
+    UnregisterControllerRequest UnregisterControllerResponse UpdateFeaturesRequest
     UpdateFeaturesResponse UpdateRaftVoterRequest UpdateRaftVoterResponse VoteRequest VoteResponse
     VotersRecord WriteShareGroupStateRequest WriteShareGroupStateResponse WriteTxnMarkersRequest
     WriteTxnMarkersResponse
 }
 
-/// The list above contains all messages of kafka-protocol, and Ottla has all of them.
+/// The list above contains all APIs of kafka-protocol, and Ottla has all of them.
 #[test]
 fn every_api_of_kafka_protocol_is_compared() {
     let listed = |name: &str| THEIRS.iter().any(|theirs| theirs.name == name);
@@ -116,7 +119,7 @@ fn every_api_of_kafka_protocol_is_compared() {
     }
 }
 
-/// Replaces bytes that kafka-protocol 0.18 handles incorrectly; each fault is named.
+/// Replaces bytes that kafka-protocol 0.19 handles incorrectly; each fault is named.
 fn spare_their_faults(name: &str, version: i16, bytes: &mut [u8]) {
     match name {
         // The field `Version` hides the requested version, so that nested structs are read in the
