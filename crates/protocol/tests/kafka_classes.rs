@@ -1,6 +1,6 @@
 //! Compares the codec with Kafka's own message classes, using random messages. This includes what
-//! kafka-protocol lacks: records of the metadata log and of coordinators, files, versions that
-//! Kafka 4.0 has removed, and those after 4.1.
+//! kafka-protocol lacks: records of the metadata log and of coordinators, files, and versions that
+//! Kafka 4.0 has removed.
 //!
 //! It needs Java and Kafka's jars, so it is ignored by default; `compat-tests/run codec` downloads
 //! both and runs it. The variable KAFKA_CLASSES has the commands for Kafka's releases, newest
