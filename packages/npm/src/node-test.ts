@@ -4,7 +4,7 @@ import { beforeEach, type TestContext } from "node:test";
 import { watchTest } from "./watch";
 
 beforeEach(async (context) => {
-  const t = context as TestContext & { passed?: boolean; error?: unknown };
+  const t = context as TestContext;
   const end = await watchTest();
   t.after(async () => (await end(t.passed === false, [t.error])).match(/.+/g)?.forEach((line) => t.diagnostic(line)));
 });
