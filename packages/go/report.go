@@ -2,6 +2,7 @@ package ottlatest
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -9,7 +10,6 @@ import (
 	"os"
 	"runtime/debug"
 	"slices"
-	"sort"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -114,7 +114,7 @@ func (b *Broker) Hints(t testing.TB) []Hint {
 	if len(failures) == len(b.addresses.Nodes) {
 		t.Fatalf("ottla: no node gives hints: %v", errors.Join(failures...))
 	}
-	sort.SliceStable(hints, func(i, j int) bool { return hints[i].TimeMs < hints[j].TimeMs })
+	slices.SortStableFunc(hints, func(a, b Hint) int { return cmp.Compare(a.TimeMs, b.TimeMs) })
 	return hints
 }
 
