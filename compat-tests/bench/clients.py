@@ -17,7 +17,7 @@ from bench import machine
 from bench.loads import RECORD_BYTES
 from rig import software
 
-CONFLUENT_KAFKA = "confluent-kafka==2.16.1"
+CONFLUENT_KAFKA = "confluent-kafka==2.16.2"
 TIMEOUT_SECONDS = 60
 
 

@@ -42,7 +42,7 @@ PROGRAMS = {
     JAVA: software.java("Mistakes.java", "org.apache.kafka:kafka-clients:4.4.0", "org.slf4j:slf4j-simple:1.7.36"),
     LIBRDKAFKA: with_arguments(software.python("mistakes.py", *CONFLUENT), "librdkafka"),
     KCAT: kcat,
-    PYTHON_3: kafka_python("kafka-python==3.0.12"),
+    PYTHON_3: kafka_python("kafka-python==3.0.13"),
     PYTHON_2: kafka_python("kafka-python==2.2.15"),
     NODE: software.node("mistakes.js", *KAFKAJS),
     GO: software.go("kafka-go", "mistakes"),

@@ -39,7 +39,7 @@ class Producer:
         self.transactional_id = transactional_id
         self.transactions: list[Transaction] = []
         self._key_prefix = key_prefix or transactional_id
-        command = software.python("scripted_producer.py", "confluent-kafka==2.16.1")()
+        command = software.python("scripted_producer.py", "confluent-kafka==2.16.2")()
         self.process = subprocess.Popen([*command, address, transactional_id], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
         self._expect_ok()
         self._begin()

@@ -10,7 +10,7 @@ from rig import software, wire
 from rig.messages import Client, Messages
 from rig.security import ALL_ACLS, ALLOW, DENY, LITERAL, OPERATIONS, PREFIXED, RESOURCES, SCRAM_256, SCRAM_512, Login, LoginRefused, salted_password
 
-PROGRAM = software.python("zookeeper_stack.py", "confluent-kafka==2.16.1", "kazoo==2.10.0", "pure-sasl==0.6.2")
+PROGRAM = software.python("zookeeper_stack.py", "confluent-kafka==2.16.2", "kazoo==2.11.0", "pure-sasl==0.6.2")
 TOPIC, BROKER = 2, 4
 # ZooKeeper has Bob's name in URL encoding.
 USERS = [Login("alice", "alice-secret", SCRAM_256), Login("bob@shop/1", "bob-secret", SCRAM_512)]

@@ -39,7 +39,7 @@ ROWS = {
     "quarkus": software.java("QuarkusContainers.java", *QUARKUS),
     "node": software.node("containers.js", "@testcontainers/kafka@12.2.0", "testcontainers@12.2.2", "kafkajs@2.2.4"),
     # testcontainers does not name packaging among its dependencies.
-    "python": software.python("containers.py", "testcontainers==4.15.0", "packaging==25.0", "confluent-kafka==2.16.1"),
+    "python": software.python("containers.py", "testcontainers==4.16.0", "packaging==26.4", "confluent-kafka==2.16.2"),
     "go": software.go("go-containers"),
     "rust": software.rust("compat-containers", "rust-containers"),
 }

@@ -37,7 +37,7 @@ class Site:
     def __init__(self, cluster, java):
         self.nodes, self.address, self.java = cluster.nodes, cluster.nodes[0].address, java
         self.messages = Messages(software.jars(*software.KAFKA_COORDINATES))
-        self.program = software.python("first_offset.py", "confluent-kafka==2.16.1")()
+        self.program = software.python("first_offset.py", "confluent-kafka==2.16.2")()
         self.create("__consumer_offsets", [[1, 2, 3], [1, 2, 3]])
         fewer = {"Name": "__consumer_offsets", "Partitions": [{"PartitionIndex": 1, "Replicas": [1, 2]}]}
         self.succeed("AlterPartitionReassignments", 0, Topics=[fewer])
@@ -128,7 +128,7 @@ class Site:
 
 
 def librdkafka_commits_an_offset_in_a_transaction(site):
-    program = software.python("send_offset.py", "confluent-kafka==2.16.1")()
+    program = software.python("send_offset.py", "confluent-kafka==2.16.2")()
     software.sh([*program, site.address, TOPIC, TRANSACTIONAL, str(COMMITTED)], timeout=TIMEOUT)
     until("the transaction is complete", lambda: site.transactions()[TRANSACTIONAL] == "CompleteCommit")
     same(site.offset(TRANSACTIONAL, TOPIC, stable=True), COMMITTED)

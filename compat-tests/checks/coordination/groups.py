@@ -23,7 +23,7 @@ def options(parser):
 
 
 def run(arguments):
-    command = software.python("group.py", "confluent-kafka==2.16.1")()
+    command = software.python("group.py", "confluent-kafka==2.16.2")()
     directory = tempfile.mkdtemp(prefix="ottla-groups-")
     print(f"{arguments.rounds} rounds, seed {arguments.seed}, files in {directory}", flush=True)
     binary = None if arguments.kafka else arguments.binary or software.ottla()

@@ -21,7 +21,7 @@ RANDOM = "random"
 # Short timeouts for the sessions and transactions of copiers that were killed.
 SETTINGS = [f"num.partitions={PARTITIONS}", "group.min.session.timeout.ms=1000", "group.initial.rebalance.delay.ms=100",
             "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000"]
-CONFLUENT_KAFKA = "confluent-kafka==2.16.1"
+CONFLUENT_KAFKA = "confluent-kafka==2.16.2"
 # The copiers have failed if nothing is written for so long.
 STUCK_SECONDS = 300
 

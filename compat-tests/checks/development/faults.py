@@ -35,7 +35,7 @@ EXAMPLES = software.REPOSITORY / "examples"
 # For each guide, the language of its code and the files in examples/ that have this code. The check `examples` runs the guides for Python and Node.
 SOURCES = {"java.md": ("java", "junit/src/**/*.java"), "spring.md": ("java", "spring-*/src/**/*.java"), "go.md": ("go", "go/*.go"),
            "rust.md": ("rust", "rust/tests/*.rs")}
-PYTHON = ("confluent-kafka==2.16.1", "pytest==9.2.0")
+PYTHON = ("confluent-kafka==2.16.2", "pytest==9.2.0")
 NODE_FRAMEWORKS = ("vitest@5.1.2", "jest@30.5.2")
 SUITE_SECONDS = 400
 # For each example, without case and underscores, how the naive application fails.

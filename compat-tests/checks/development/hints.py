@@ -21,7 +21,7 @@ from rig.broker import Broker, free_ports
 from rig.cluster import Cluster
 from rig.steps import expect, isolated, run_steps, total, until
 
-CLIENTS = {"librdkafka": software.python("scenarios.py", "confluent-kafka==2.16.1"),
+CLIENTS = {"librdkafka": software.python("scenarios.py", "confluent-kafka==2.16.2"),
            "java": software.java("Scenarios.java", *software.KAFKA_COORDINATES)}
 TIMEOUT = 120
 # Longer than any rule waits for its evidence.

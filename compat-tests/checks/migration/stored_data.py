@@ -26,7 +26,7 @@ WRITER_SETTINGS = ["log.cleaner.backoff.ms=100", "log.initial.task.delay.ms=0", 
 
 
 def client(action: str, broker: Broker) -> None:
-    software.sh([software.venv("confluent-kafka==2.16.1"), "-m", "stored.data", action, broker.address], cwd=software.HERE, timeout=120)
+    software.sh([software.venv("confluent-kafka==2.16.2"), "-m", "stored.data", action, broker.address], cwd=software.HERE, timeout=120)
 
 
 def write_data(binary: Path, directory: Path) -> None:

@@ -24,7 +24,7 @@ def exchange(first, second, end, brokers):
     """`first` writes, `second` reads and writes more, `first` reads again. Returns the differences, and which broker showed them."""
     directory = Path(tempfile.mkdtemp(prefix="ottla-swap-"))
     print(f"{NAMES[first]} → {NAMES[second]} → {NAMES[first]}, each ended by {end}: files in {directory}", flush=True)
-    command = software.python("exchange.py", "confluent-kafka==2.16.1")()
+    command = software.python("exchange.py", "confluent-kafka==2.16.2")()
     messages = Messages(software.jars(*software.KAFKA_COORDINATES))
     ports, left, producers = None, None, None
     for kafka, action in ((first, "write"), (second, "more"), (first, None), (second, None)):

@@ -14,7 +14,7 @@ from rig.software import REPOSITORY, need, sh
 from rig.steps import expect, run_steps, select_steps, total
 
 PACKAGES = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")) / "packages"
-UV = "uv==0.14.0"
+UV = "uv==0.14.1"
 ON_WINDOWS = "no binary for win32.* OTTLA_BINARY"
 # Only the library sees the other system: Python's own modules would look for Windows' libraries.
 AS_ON_WINDOWS = """
@@ -101,7 +101,7 @@ def wheel(directory, profile):
     file = build("wheel", "*.whl", profile)
     sh(["python3", "-m", "venv", directory / "venv"])
     programs = directory / "venv/bin"
-    sh([programs / "pip", "install", "-q", "--disable-pip-version-check", file, "pytest", "confluent-kafka==2.16.1"])
+    sh([programs / "pip", "install", "-q", "--disable-pip-version-check", file, "pytest", "confluent-kafka==2.16.2"])
     serves(programs / "ottla", directory)
     project = python_project(directory)
     passes([programs / "pytest", "-q"], project)

@@ -330,7 +330,7 @@ def the_script_installs(it):
 def pip_installs(it):
     same([file.name for file in it.files.glob("*.whl") if "manylinux" not in file.name], [], "wheels that PyPI would refuse")
     project = new_project("pytest", it.directory)
-    expect(r"\d passed", it.as_user(project, f"""python3 -m venv .venv; .venv/bin/pip install -q pytest confluent-kafka==2.16.1
+    expect(r"\d passed", it.as_user(project, f"""python3 -m venv .venv; .venv/bin/pip install -q pytest confluent-kafka==2.16.2
         .venv/bin/{it.instruction("pip install")} --index-url http://{it.pypi}/simple; .venv/bin/pytest -q
         grep -rq 'Tokio Contributors' .venv/lib/*/site-packages/rehearsal_broker-*"""))
 

@@ -29,7 +29,7 @@ class Site:
 
     def __init__(self, broker, http_port):
         self.broker, self.http_port = broker, http_port
-        self.program = software.python("throttled.py", "confluent-kafka==2.16.1")()
+        self.program = software.python("throttled.py", "confluent-kafka==2.16.2")()
         self.messages = Messages(software.jars(*software.KAFKA_COORDINATES))
 
     def configure(self, kind, name, setting, address=None):

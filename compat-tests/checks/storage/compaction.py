@@ -70,7 +70,7 @@ def run(arguments):
     directory = Path(tempfile.mkdtemp(prefix="ottla-compaction-"))
     print(f"files in {directory}", flush=True)
     binary = arguments.binary or software.ottla()
-    client = software.python("compacted.py", "confluent-kafka==2.16.1")()
+    client = software.python("compacted.py", "confluent-kafka==2.16.2")()
     counts = []
 
     def check(what, act):

@@ -25,7 +25,7 @@ def options(parser):
 
 def run(arguments):
     chance = random.Random(arguments.seed)
-    command = software.python("load.py", "confluent-kafka==2.16.1")()
+    command = software.python("load.py", "confluent-kafka==2.16.2")()
     directory = tempfile.mkdtemp(prefix="ottla-kill-")
     print(f"{arguments.rounds} rounds, seed {arguments.seed}, files in {directory}", flush=True)
 

@@ -58,7 +58,7 @@ def run(_):
     with tempfile.TemporaryDirectory(prefix="ottla-dashboard-") as scratch:
         directory = Path(scratch)
         with Broker(directory, settings=[f"ottla.http.listener={http}"]).format().start() as broker, prometheus(directory, http) as address:
-            shop = subprocess.Popen([software.venv("confluent-kafka==2.16.1"), software.CLIENTS / "shop.py", broker.address], stdout=subprocess.PIPE)
+            shop = subprocess.Popen([software.venv("confluent-kafka==2.16.2"), software.CLIENTS / "shop.py", broker.address], stdout=subprocess.PIPE)
             try:
                 shop.stdout.readline()
                 software.sh([broker.binary, "share-groups", "--bootstrap-server", broker.address,

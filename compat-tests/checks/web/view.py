@@ -20,7 +20,7 @@ from rig.values import same
 from rig.view_records import RecordTasks, rights_on_records
 from rig.view_tasks import Tasks
 
-PYTHON_CLIENT = "confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.1"
+PYTHON_CLIENT = "confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.2"
 
 
 class Visit(Page):

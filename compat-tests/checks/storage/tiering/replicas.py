@@ -190,7 +190,7 @@ def kill_nodes(cluster: TieredCluster, rounds: int, chance: random.Random) -> No
 
 
 def three_nodes_under_kills_lose_no_record_and_leave_no_object(arguments: argparse.Namespace) -> None:
-    program = software.python("load.py", "confluent-kafka==2.16.1")()
+    program = software.python("load.py", "confluent-kafka==2.16.2")()
     names = ["load-none", "load-lz4", "load-zstd"]
     print(f"      {arguments.rounds} rounds, seed {arguments.seed}", flush=True)
     with started(arguments.binary, 3, MULTIPART, "auto.create.topics.enable=false") as cluster:
