@@ -79,7 +79,7 @@ class Run:
         return {key: {build: figures[key] for build, figures in by_build.items()} for key in by_build[self.builds[0]]}
 
     @staticmethod
-    def read(path: Path) -> "Run":
+    def read(path: Path) -> Run:
         raw = json.loads(path.read_text())
         return Run(**raw | {"results": {name: Result(**result) for name, result in raw["results"].items()}})
 

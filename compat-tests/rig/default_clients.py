@@ -43,7 +43,7 @@ NUMBERS = itertools.count()
 
 
 class Application:
-    def __init__(self, process: "subprocess.Popen[str]") -> None:
+    def __init__(self, process: subprocess.Popen[str]) -> None:
         self.process = process
         self.lines: set[str] = set()
         self.breakpoints = 0
@@ -55,11 +55,11 @@ class Application:
                 self.breakpoints += line == "breakpoint\n"
                 self.lines.add(line.strip())
 
-    def start(self, consumers: int = 1) -> "Application":
+    def start(self, consumers: int = 1) -> Application:
         print(consumers, file=self.process.stdin, flush=True)
         return self
 
-    def wait_for(self, lines: set[str], seconds: float = 90) -> "Application":
+    def wait_for(self, lines: set[str], seconds: float = 90) -> Application:
         until(f"the application prints {sorted(lines)}", lambda: lines <= self.lines, seconds, pause=0.005)
         return self
 

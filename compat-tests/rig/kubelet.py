@@ -59,7 +59,7 @@ class Probe:
 
 
 class Pod:
-    def __init__(self, kubelet: "Kubelet", pod: Object) -> None:
+    def __init__(self, kubelet: Kubelet, pod: Object) -> None:
         self.kubelet = kubelet
         self.api = kubelet.api
         self.name = pod["metadata"]["name"]
@@ -159,7 +159,7 @@ class Kubelet:
         self.tasks: list[Future[None]] = []
 
     @contextlib.contextmanager
-    def running(self) -> Iterator["Kubelet"]:
+    def running(self) -> Iterator[Kubelet]:
         self.api.request("POST", "/api/v1/nodes", {"metadata": {"name": NODE}})
         (self.directory / "hosts").touch()
         # No name server listens in a container, so unknown names fail at once.

@@ -54,7 +54,7 @@ class Registry:
             raise RuntimeError(f"{method} {path}: {status} {response}")
         return response
 
-    def wait_until_ready(self, seconds: float = 60) -> "Registry":
+    def wait_until_ready(self, seconds: float = 60) -> Registry:
         until("the registry is ready", lambda: self.send("GET", "/ready")[0] == 200, seconds, pause=0.002)
         return self
 

@@ -107,8 +107,8 @@ def failures(directory: Path, suite: str, *options: str) -> dict[str, str]:
     return dict(zip(parts[1::2], parts[2::2]))
 
 
-def note(error: pytest.ExceptionInfo[KeyError], caplog: pytest.LogCaptureFixture) -> str:
-    return "".join(getattr(error.value, "__notes__", caplog.messages))
+def note(error: pytest.ExceptionInfo[KeyError]) -> str:
+    return "".join(getattr(error.value, "__notes__", []))
 
 
 @pytest.fixture
@@ -156,16 +156,27 @@ def test_a_fixture_that_is_imported_alone_reports(tmp_path: Path) -> None:
 
 @pytest.mark.usefixtures("without_pytest")
 @needs_cluster
-def test_an_exception_gets_a_note_from_all_nodes(caplog: pytest.LogCaptureFixture) -> None:
+def test_an_exception_gets_a_note_from_all_nodes() -> None:
     with pytest.raises(KeyError) as error, ottla.cluster(topics=["orders", "keyed:1:3:compact"]) as cluster:
         for node in 1, 2:
             cluster.move_leader("keyed", 0, node)
             assert not produce(cluster.bootstrap_servers, "keyed")
         cluster.kill_node(1)
         raise KeyError
-    assert re.search(REFUSAL, note(error, caplog))
-    assert "\nNode 1 " in note(error, caplog)
-    assert len(re.findall(LOGGED_REFUSAL, note(error, caplog))) == 1
+    assert re.search(REFUSAL, note(error))
+    assert "\nNode 1 " in note(error)
+    assert len(re.findall(LOGGED_REFUSAL, note(error))) == 1
+
+
+@pytest.mark.usefixtures("without_pytest")
+def test_the_report_for_a_frozen_exception_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    class Frozen(Exception):
+        def add_note(self, note: str) -> None:
+            raise AttributeError("__notes__")
+
+    with pytest.raises(Frozen), ottla.broker():
+        raise Frozen
+    assert "Ottla at" in caplog.text
 
 
 def test_a_token_with_a_line_break_is_refused_but_not_shown() -> None:
@@ -175,7 +186,7 @@ def test_a_token_with_a_line_break_is_refused_but_not_shown() -> None:
 
 @pytest.mark.usefixtures("without_pytest")
 @pytest.mark.parametrize(("login", "pattern"), [(("admin", "secret"), REFUSAL), (None, LOGGED_REFUSAL)])
-def test_a_secured_broker_reports(caplog: pytest.LogCaptureFixture, login: Any, pattern: str) -> None:
+def test_a_secured_broker_reports(login: Any, pattern: str) -> None:
     with pytest.raises(KeyError) as error, ottla.broker_with_faults(topics=TOPICS, login=login, **SECURED) as broker:
         assert not produce(broker.bootstrap_servers, "keyed", **SASL)
         if login:
@@ -184,14 +195,14 @@ def test_a_secured_broker_reports(caplog: pytest.LogCaptureFixture, login: Any, 
             with pytest.raises(ottla.FaultError, match="Log in"):
                 broker.hints()
         raise KeyError
-    assert re.search(pattern, note(error, caplog)) and "secret" not in note(error, caplog)
+    assert re.search(pattern, note(error)) and "secret" not in note(error)
 
 
 @pytest.mark.usefixtures("without_pytest")
-def test_a_timeout_gets_no_second_report(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_timeout_gets_no_second_report() -> None:
     with pytest.raises(TimeoutError, match="No client has connected") as error, ottla.broker_with_faults() as broker:
         broker.wait_for_commit("billing", timeout=0)
-    assert not note(error, caplog)
+    assert not note(error)
 
 
 def test_with_mocked_http_the_last_lines_are_shown(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -67,7 +67,7 @@ class Debugged:
             self.site.tool(f"produce {self.client}", "breakpoint\n")
         self.application.wait_for({"breakpoint"})
 
-    def attach(self, address: str) -> "subprocess.Popen[str]":
+    def attach(self, address: str) -> subprocess.Popen[str]:
         log = self.site.broker.directory / f"jdb-{self.client}.log"
         with log.open("w") as output:
             jdb = self.site.stack.enter_context(subprocess.Popen(["jdb", "-J-Duser.language=en", "-attach", address], stdin=subprocess.PIPE, stdout=output, text=True))

@@ -68,7 +68,6 @@ def archives(kind: str) -> list[Path]:
 def unpacked(file: Path) -> Iterator[Path]:
     with tempfile.TemporaryDirectory() as directory:
         with tarfile.open(file) as archive:
-            archive.extraction_filter = getattr(tarfile, "data_filter", None)
             archive.extractall(directory)
         try:
             yield Path(directory)

@@ -5,6 +5,7 @@ For each language, a copy of its project in examples/ passes its tests, without 
 import os
 import shutil
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
@@ -96,10 +97,10 @@ def archive(directory, profile):
 
 
 def wheel(directory, profile):
-    if subprocess.run(["python3", "-c", "import ensurepip"], capture_output=True).returncode != 0:
+    if subprocess.run([sys.executable, "-c", "import ensurepip"], capture_output=True).returncode != 0:
         need("ensurepip")
     file = build("wheel", "*.whl", profile)
-    sh(["python3", "-m", "venv", directory / "venv"])
+    sh([sys.executable, "-m", "venv", directory / "venv"])
     programs = directory / "venv/bin"
     sh([programs / "pip", "install", "-q", "--disable-pip-version-check", file, "pytest", "confluent-kafka==2.16.2"])
     serves(programs / "ottla", directory)
@@ -127,7 +128,7 @@ def wheel_library(directory: Path, profile: str) -> None:
     sh([directory / "here/bin/ottla", "--version"])
     sh([*pip, "--target=windows", "--platform=win_amd64"], cwd=directory)
 
-    (directory / "pyproject.toml").write_text('[project]\nname = "shop"\nversion = "1"\nrequires-python = ">=3.9"\ndependencies = ["ottla"]\n')
+    (directory / "pyproject.toml").write_text('[project]\nname = "shop"\nversion = "1"\nrequires-python = ">=3.15"\ndependencies = ["ottla"]\n')
     sync = [python.with_name("uv"), "sync", "--no-cache", "--offline", f"--python={python}", *source]
     sh(sync, cwd=directory)
     sh([directory / ".venv/bin/ottla", "--version"])

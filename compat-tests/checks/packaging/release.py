@@ -164,7 +164,7 @@ def scripts_say_which_python_they_need(_):
     # The other files with such a line end in .py, and checks run them.
     for script in sh(["git", "grep", "--files-with-matches", "^#!/usr/bin/env python3", "--", ":!*.py"], cwd=REPOSITORY).split():
         done = subprocess.run([python, script, "--help"], cwd=REPOSITORY, capture_output=True, text=True, check=False)
-        expect(r"^\S+ ends with 1: error: .* needs Python 3.11 or newer, .* is 3.9.*\n$", f"{script} ends with {done.returncode}: {done.stderr}")
+        expect(r"^\S+ ends with 1: error: .* needs Python 3.15 or newer, .* is 3.9.*\n$", f"{script} ends with {done.returncode}: {done.stderr}")
 
 
 def scratch_copy(it: Rehearsal) -> Path:
@@ -220,7 +220,7 @@ def the_readme_leads_with_the_published_ways_to_install(it: Rehearsal) -> None:
         expect(r"(?s)install.sh \| sh.*brew install rehearsal/tap/ottla.*docker run [^\n]*-p 127.0.0.1:9092:9092 [^\n]*ghcr.io/rehearsal/broker:dev\n",
                text.partition("cargo run")[0])
     refute("target/release", (copy / "README.md").read_text())
-    for page, published, from_source in [("test/ci.md", f"download/v{VERSION}/install.sh", "cargo +1.95 install"),
+    for page, published, from_source in [("test/ci.md", f"download/v{VERSION}/install.sh", "cargo +1.100 install"),
                                          ("test/ci.md", f"{names['image']}:{VERSION}", "push it to a registry"),
                                          ("start/windows.md", "/releases", "Cross-compile"), ("develop/docker.md", "published image", "in a clone")]:
         expect(re.escape(published), (copy / "docs" / page).read_text().partition(from_source)[0])
@@ -330,7 +330,7 @@ def the_script_installs(it):
 def pip_installs(it):
     same([file.name for file in it.files.glob("*.whl") if "manylinux" not in file.name], [], "wheels that PyPI would refuse")
     project = new_project("pytest", it.directory)
-    expect(r"\d passed", it.as_user(project, f"""python3 -m venv .venv; .venv/bin/pip install -q pytest confluent-kafka==2.16.2
+    expect(r"\d passed", it.as_user(project, f"""{sys.executable} -m venv .venv; .venv/bin/pip install -q pytest confluent-kafka==2.16.2
         .venv/bin/{it.instruction("pip install")} --index-url http://{it.pypi}/simple; .venv/bin/pytest -q
         grep -rq 'Tokio Contributors' .venv/lib/*/site-packages/rehearsal_broker-*"""))
 

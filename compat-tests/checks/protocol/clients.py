@@ -7,6 +7,7 @@ import concurrent.futures
 import difflib
 import os
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -71,7 +72,7 @@ ROWS |= SHIPPED
 
 def secured_kcat():
     software.need("kcat")
-    return ["python3", software.CLIENTS / "secured.py", "kcat"]
+    return [sys.executable, software.CLIENTS / "secured.py", "kcat"]
 
 
 # The rows that have security columns, with their programs for these. See rig/security_columns.py.

@@ -331,7 +331,7 @@ def pools_follow_the_common_size(directory: Path) -> None:
     expect(f"pool.size.*{ENABLED}", refused.stderr)
 
 
-def run_tool(line: str, text: str = "") -> "subprocess.CompletedProcess[str]":
+def run_tool(line: str, text: str = "") -> subprocess.CompletedProcess[str]:
     return subprocess.run([software.ottla(), *line.split()], input=text, capture_output=True, text=True, timeout=120, check=False)
 
 

@@ -35,7 +35,7 @@ class Version(NamedTuple):
     schema: str
 
     @classmethod
-    def of(cls, fields: dict[str, Any]) -> "Version":
+    def of(cls, fields: dict[str, Any]) -> Version:
         return cls(*(fields[name] for name in cls._fields))
 
 

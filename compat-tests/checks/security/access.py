@@ -59,13 +59,13 @@ def step(api: str, rights: str = "", versions: range = range(100), on: str | Non
     return Step(api, rights, values, versions, on)
 
 
-def topic(side: "Side", name: str = "t", **partition) -> list[dict]:
+def topic(side: Side, name: str = "t", **partition) -> list[dict]:
     """One partition, under each name that requests have for these fields."""
     partitions = [{"PartitionMaxBytes": 1 << 20, **partition}]
     return [{"Name": name, "Topic": name, "TopicId": side.given.get(name, uuid.UUID(int=0)), "Partitions": partitions, "PartitionData": partitions, "PartitionIndexes": [0]}]
 
 
-def data_steps(side: "Side") -> list[Step]:
+def data_steps(side: Side) -> list[Step]:
     t, numbers = topic(side), [{"Name": "t", "Partitions": [0]}]
     follower = {"ReplicaId": 7, "ReplicaState": {"ReplicaId": 7}}
     return [
@@ -82,7 +82,7 @@ def data_steps(side: "Side") -> list[Step]:
     ]
 
 
-def topic_steps(side: "Side") -> list[Step]:
+def topic_steps(side: Side) -> list[Step]:
     def new(name: str) -> dict:
         return {"Topics": [{"Name": name, "NumPartitions": 1, "ReplicationFactor": 1}], "validateOnly": True}
 
@@ -113,7 +113,7 @@ def topic_steps(side: "Side") -> list[Step]:
     ]
 
 
-def group_steps(side: "Side") -> list[Step]:
+def group_steps(side: Side) -> list[Step]:
     t, member = topic(side, CommittedOffset=1), {"GroupId": "g", "MemberId": "m"}
     return [
         step("FindCoordinator", "Describe Group g", Key="g", CoordinatorKeys=["g"]),
@@ -158,7 +158,7 @@ def member_steps() -> list[Step]:
     ]
 
 
-def share_steps(side: "Side") -> list[Step]:
+def share_steps(side: Side) -> list[Step]:
     def new_session() -> int:
         side.administer("ShareFetch", 2, **member)
         return 1
@@ -178,7 +178,7 @@ def share_steps(side: "Side") -> list[Step]:
     ]
 
 
-def transaction_steps(side: "Side") -> list[Step]:
+def transaction_steps(side: Side) -> list[Step]:
     producer, numbers = {"TransactionalId": "x", "ProducerId": side.given["producer"]}, [{"Name": "t", "Partitions": [0]}]
     old = {"V3AndBelow" + name: value for name, value in {**producer, "Topics": numbers}.items()}
     marker = [{"ProducerId": 4711, "Topics": [{"Name": "missing", "PartitionIndexes": [0]}]}]
@@ -246,7 +246,7 @@ def security_steps() -> list[Step]:
     ]
 
 
-def cluster_steps(side: "Side") -> list[Step]:
+def cluster_steps(side: Side) -> list[Step]:
     """Where a request would change the cluster, it has an error that is found after the rights."""
     foreign, log = {"ClusterId": "AAAAAAAAAAAAAAAAAAAAAg"}, [{"TopicName": "__cluster_metadata", "Partitions": [{}]}]
     inner = side.messages.request("CreatePartitions", 1)

@@ -1,13 +1,11 @@
 """Runs brokers for tests: `with ottla.broker() as address: …`, or in pytest the fixtures `ottla`, `ottla_faults` and `ottla_cluster`."""
 
-from __future__ import annotations
-
 import os
 import re
 import ssl
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _process
 from ._journal import Journal
@@ -16,8 +14,6 @@ from ._sasl_ssl import SaslSsl
 from .faults import Broker, Cluster, FaultError, Faults, Hint, Node, Request, Rule, _parse
 
 __all__ = ["Broker", "Cluster", "FaultError", "Faults", "Hint", "Node", "Request", "Rule", "SaslSsl", "TopicRecord", "broker", "broker_with_faults", "cluster"]
-
-_Started = TypeVar("_Started", bound=Broker)
 
 
 @contextmanager
@@ -66,8 +62,8 @@ def cluster(nodes: int = 3, *, topics: Sequence[str] = (), dev: bool = False, fi
 
 
 @contextmanager
-def _start(kind: type[_Started], subcommand: list[str], overrides: dict[str, object], port: int, schema_registry: bool = False,
-           flags: Sequence[str] = (), **access: Any) -> Iterator[_Started]:
+def _start[Started: Broker](kind: type[Started], subcommand: list[str], overrides: dict[str, object], port: int, schema_registry: bool = False,
+                            flags: Sequence[str] = (), **access: Any) -> Iterator[Started]:
     scheme = "https" if _is_true(overrides.get("ottla.http.ssl.enable")) else "http"
     with _process.run(subcommand, overrides, schema_registry, port, flags) as (process, stderr, started):
         routes = [Faults(f"{scheme}://{node['http']}", **access) for node in started["nodes"] if node["http"]]

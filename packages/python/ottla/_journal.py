@@ -1,7 +1,5 @@
 """Asks a broker what it saw during a test, and shows the end of its logs if it cannot tell."""
 
-from __future__ import annotations
-
 import logging
 import os
 import subprocess
@@ -66,7 +64,7 @@ class Journal:
             note = f"{self.title}:\n{self.final_report}"
             try:
                 error.add_note(note)
-            except AttributeError:  # Before Python 3.11, or a frozen exception.
+            except AttributeError:  # A frozen exception.
                 logging.getLogger("ottla").warning(note)
 
     def begin_test(self) -> None:

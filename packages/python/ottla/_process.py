@@ -1,7 +1,5 @@
 """Runs the process of a broker or a cluster."""
 
-from __future__ import annotations
-
 import json
 import logging
 import shutil

@@ -1,7 +1,5 @@
 """A record as the broker returns it to a test."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """The listener of the option `sasl_ssl`."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

@@ -27,7 +27,7 @@ def pytest_runtest_call(item: Any) -> None:
 
 # The outermost wrapper, so that an expected failure is no failure any more.
 @pytest.hookimpl(hookwrapper=True, tryfirst=True)  # type: ignore[untyped-decorator, unused-ignore]
-def pytest_runtest_makereport(call: Any) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(call: Any) -> Generator[None, Any]:
     report = (yield).get_result()
     if _journal.watched and (report.failed or report.when == "teardown"):
         error = call.excinfo.value if call.excinfo else None

@@ -1,7 +1,5 @@
 """Failures on demand: a client of the JSON API of a broker, or of `ottla cluster`."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import http.client
@@ -10,25 +8,19 @@ import re
 import ssl
 import time
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
+from typing import Any, Self, TypedDict, Unpack
 from urllib.parse import urlencode, urlsplit
 
 from . import _clock
 from ._records import TopicRecord, parse_record
-
-if TYPE_CHECKING:
-    from typing_extensions import Self, Unpack  # noqa: UP035 (Python 3.9 lacks them)
-
-    from ._journal import Journal
-    from ._sasl_ssl import SaslSsl
+lazy from ._journal import Journal
+lazy from ._sasl_ssl import SaslSsl
 
 # Longer than the broker waits for an action, so that its error arrives first.
 _TIMEOUT_SECONDS = 90
 _REPORT_TIMEOUT_SECONDS = 5
 # After a wait has timed out, the broker still has to write its report.
 _WAIT_MARGIN_SECONDS = 10
-
-_Record = TypeVar("_Record", "Request", "Node", "Hint", "SaslSsl")
 
 
 class FaultError(RuntimeError):
@@ -92,7 +84,7 @@ class Hint:
     text: str
 
 
-def _parse(kind: type[_Record], fields: dict[str, Any]) -> _Record:
+def _parse[Record: (Request, Node, Hint, SaslSsl)](kind: type[Record], fields: dict[str, Any]) -> Record:
     values: list[Any] = [fields.get(field.name) for field in dataclasses.fields(kind)]
     return kind(*values)
 
