@@ -22,6 +22,8 @@ HERE = Path(__file__).resolve().parent
 WORK = software.WORK / "system-tests"
 OPT = WORK / "opt"
 DUCKTAPE = ("ducktape==0.14.0", "setuptools")
+# Kafka's tests require this ducktape, which requires a pyzmq that has no build for a later Python.
+DUCKTAPE_PYTHON = "python=3.13"
 # Where kafka-run-class.sh looks in a source tree.
 LIBRARIES = "tools/build/dependant-libs-2.13"
 DEV = (*software.KAFKA_COORDINATES, "org.junit.jupiter:junit-jupiter-api:5.14.4", *(f"org.apache.kafka:{artifact}" for artifact in (
@@ -30,6 +32,17 @@ DEV = (*software.KAFKA_COORDINATES, "org.junit.jupiter:junit-jupiter-api:5.14.4"
 WORKERS = (*software.KAFKA_COORDINATES[2:], "com.fasterxml.jackson.dataformat:jackson-dataformat-yaml:2.21.7",
            *(f"org.apache.kafka:{artifact}:4.3.1" for artifact in ("kafka-tools", "connect-runtime", "trogdor")))
 CONNECTORS = {"file": "connect-file:4.3.1", "test-plugins": "connect-test-plugins:4.3.1"}
+
+
+def ducktape_python() -> Path:
+    recipe = " ".join((DUCKTAPE_PYTHON, *DUCKTAPE))
+    directory = software.named("venv", recipe)
+
+    def build() -> None:
+        software.sh([software.conda(DUCKTAPE_PYTHON) / "python3", "-m", "venv", directory])
+        software.sh([directory / "bin/pip", "install", "-q", "--disable-pip-version-check", *DUCKTAPE])
+
+    return software.once(directory, recipe, build) / "bin/python"
 
 
 def jar(artifact: str) -> Path:
@@ -65,7 +78,7 @@ class Suite:
         self.source = source.resolve()
         if not (source / "tests/kafkatest").is_dir():
             raise SystemExit(f"{source} is no source tree of Kafka: it lacks tests/kafkatest")
-        self.python = software.venv(*DUCKTAPE)
+        self.python = ducktape_python()
         self.env = ["env", f"PYTHONPATH={self.source}/tests", f"PYTHONPYCACHEPREFIX={WORK}/pyc"]
         found = json.loads(software.sh([*self.env, self.python, "-W", "ignore", HERE / "discover.py"], cwd=source / "tests").splitlines()[-1])
         self.version = found["version"]
