@@ -51,7 +51,7 @@ def runtime(package: str) -> Path:
 
 
 def python() -> Path:
-    return runtime("python=3.15") / "python.exe"
+    return runtime("python=3.14") / "python.exe"
 
 
 def java() -> Path:

@@ -128,7 +128,7 @@ def wheel_library(directory: Path, profile: str) -> None:
     sh([directory / "here/bin/ottla", "--version"])
     sh([*pip, "--target=windows", "--platform=win_amd64"], cwd=directory)
 
-    (directory / "pyproject.toml").write_text('[project]\nname = "shop"\nversion = "1"\nrequires-python = ">=3.15"\ndependencies = ["ottla"]\n')
+    (directory / "pyproject.toml").write_text('[project]\nname = "shop"\nversion = "1"\nrequires-python = ">=3.14"\ndependencies = ["ottla"]\n')
     sync = [python.with_name("uv"), "sync", "--no-cache", "--offline", f"--python={python}", *source]
     sh(sync, cwd=directory)
     sh([directory / ".venv/bin/ottla", "--version"])

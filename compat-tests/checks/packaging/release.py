@@ -164,7 +164,7 @@ def scripts_say_which_python_they_need(_):
     # The other files with such a line end in .py, and checks run them.
     for script in sh(["git", "grep", "--files-with-matches", "^#!/usr/bin/env python3", "--", ":!*.py"], cwd=REPOSITORY).split():
         done = subprocess.run([python, script, "--help"], cwd=REPOSITORY, capture_output=True, text=True, check=False)
-        expect(r"^\S+ ends with 1: error: .* needs Python 3.15 or newer, .* is 3.9.*\n$", f"{script} ends with {done.returncode}: {done.stderr}")
+        expect(r"^\S+ ends with 1: error: .* needs Python 3.14 or newer, .* is 3.9.*\n$", f"{script} ends with {done.returncode}: {done.stderr}")
 
 
 def scratch_copy(it: Rehearsal) -> Path:

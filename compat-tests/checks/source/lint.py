@@ -75,14 +75,14 @@ def property_tests_have_seeds():
 
 def python_scripts():
     files = scripts(".py", b"python")
-    sh(software.venv(RUFF), "-m", "ruff", "check", "--no-cache", "--line-length=160", "--target-version=py315", "--config", "src = ['compat-tests']", *files)
+    sh(software.venv(RUFF), "-m", "ruff", "check", "--no-cache", "--line-length=160", "--target-version=py314", "--config", "src = ['compat-tests']", *files)
     # Each example is a project of its own, and two of them can have modules of the same name.
     projects: dict[Path, list[str]] = {}
     for name in files:
         if not is_test(name):
             projects.setdefault(Path(name).parent if name.startswith("examples/") else Path(), []).append(name)
     for source in projects.values():
-        flags = ["--strict", "--python-version=3.15", "--follow-imports=silent", "--scripts-are-modules", "--cache-dir", software.WORK / "mypy"]
+        flags = ["--strict", "--python-version=3.14", "--follow-imports=silent", "--scripts-are-modules", "--cache-dir", software.WORK / "mypy"]
         sh(software.venv(MYPY), "-m", "mypy", *flags, *source)
 
 

@@ -11,10 +11,9 @@ from contextlib import closing, suppress
 from typing import Any, Self, TypedDict, Unpack
 from urllib.parse import urlencode, urlsplit
 
-from . import _clock
+from . import _clock, _journal
 from ._records import TopicRecord, parse_record
-lazy from ._journal import Journal
-lazy from ._sasl_ssl import SaslSsl
+from ._sasl_ssl import SaslSsl
 
 # Longer than the broker waits for an action, so that its error arrives first.
 _TIMEOUT_SECONDS = 90
@@ -315,7 +314,7 @@ class Faults:
 class Broker(Faults):
     """A broker that was started for tests. `bootstrap_servers` is the address for clients."""
 
-    def __init__(self, url: str, bootstrap_servers: str, schema_registry_url: str | None = None, *, _journal: Journal | None = None,
+    def __init__(self, url: str, bootstrap_servers: str, schema_registry_url: str | None = None, *, _journal: _journal.Journal | None = None,
                  _sasl_ssl: SaslSsl | None = None, **access: Any) -> None:
         super().__init__(url, **access)
         self._journal = _journal
