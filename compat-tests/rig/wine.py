@@ -20,6 +20,8 @@ MINGW = "x86_64-w64-mingw32-gcc"
 # Rust's standard library takes random numbers from this library, which Wine 8 lacks.
 RANDOM_LIBRARY = "bcryptprimitives.dll"
 RANDOM_EXPORTS = "EXPORTS\nProcessPrng=advapi32.SystemFunction036\n"
+# Wine 8 aborts a program that calls CopyFile2 or queries WMI. Without them, shutil and platform use older calls.
+PYTHON_FOR_WINE = "import _winapi, sys\ndel _winapi.CopyFile2\nsys.modules['_wmi'] = None\n"
 VARIABLES = {
     "WINEDEBUG": "-all",
     # Wine would offer to download .NET and a browser engine, and add entries to the user's menus.
@@ -51,15 +53,18 @@ def runtime(package: str) -> Path:
 
 
 def python() -> Path:
-    return runtime("python=3.14") / "python.exe"
+    directory = runtime("python=3.14")
+    # Virtual environments import it, too.
+    (directory / "Lib/sitecustomize.py").write_text(PYTHON_FOR_WINE)
+    return directory / "python.exe"
 
 
 def java() -> Path:
-    return runtime("openjdk=25") / "Library/lib/jvm/bin/java.exe"
+    return runtime("openjdk=17") / "Library/lib/jvm/bin/java.exe"
 
 
 def node() -> Path:
-    return runtime("nodejs=26") / "node.exe"
+    return runtime("nodejs=22") / "node.exe"
 
 
 def drive_c() -> Path:
