@@ -3,7 +3,7 @@
 import http.client
 import json
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Self
 
 from rig import software
 from rig.broker import Broker
@@ -54,7 +54,7 @@ class Registry:
             raise RuntimeError(f"{method} {path}: {status} {response}")
         return response
 
-    def wait_until_ready(self, seconds: float = 60) -> Registry:
+    def wait_until_ready(self, seconds: float = 60) -> Self:
         until("the registry is ready", lambda: self.send("GET", "/ready")[0] == 200, seconds, pause=0.002)
         return self
 

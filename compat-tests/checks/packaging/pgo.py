@@ -19,7 +19,9 @@ MIN_CC = (1, 11, 3)
 
 def the_training_runs_with_any_environment() -> None:
     software.need("openssl")
-    sh([sys.executable, software.HERE / "train", "--scale", "0.002", software.ottla()], env=os.environ | {"KAFKA_NODE_ID": "invalid"})
+    # In the Dockerfile, it has only Debian's Python.
+    python = "/usr/bin/python3" if Path("/etc/debian_version").exists() and Path("/usr/bin/python3").exists() else sys.executable
+    sh([python, software.HERE / "train", "--scale", "0.002", software.ottla()], env=os.environ | {"KAFKA_NODE_ID": "invalid"})
 
 
 def c_code_gets_no_profile() -> None:
