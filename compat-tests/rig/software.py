@@ -22,7 +22,8 @@ CLIENTS = HERE / "clients"
 # Apache Kafka: the reference broker, and its command line tools.
 KAFKA_COORDINATES = ("org.apache.kafka:kafka_2.13:4.4.0", "org.apache.kafka:kafka-tools:4.4.0",
                      "org.apache.logging.log4j:log4j-slf4j-impl:2.25.1", "org.apache.logging.log4j:log4j-core:2.25.1")
-JVM = ["java", "-Xshare:auto", "-XX:TieredStopAtLevel=1"]
+# Kafka 4.4 uses sun.misc.Unsafe and native codecs, and the warnings about them would get into compared output.
+JVM = ["java", "-Xshare:auto", "-XX:TieredStopAtLevel=1", "--sun-misc-unsafe-memory-access=allow", "--enable-native-access=ALL-UNNAMED"]
 JAVAC_FLAGS = ["--release", "25", "-Xlint:all", "-Xmaxwarns", "10000"]
 # The Debian packages of the commands that the steps use, to install those that are missing.
 DEBIAN = {
@@ -34,7 +35,7 @@ DEBIAN = {
     "cc": "build-essential",
     "wrk": "wrk",
     "mvn": "maven",
-    "javac": "default-jdk-headless",
+    "javac": "openjdk-25-jdk-headless",
     "ensurepip": "python3-venv",
     "dockerd": "docker.io",
     # A separate package since Debian 13.
@@ -182,15 +183,15 @@ def named(kind, recipe):
 
 def venv(*packages):
     """A Python environment with these packages; returns its interpreter."""
-    recipe = " ".join(packages)
+    recipe = " ".join((sys.version, *packages))
     directory = named("venv", recipe)
 
     def build():
         try:
-            sh(["python3", "-m", "venv", "--clear", directory])
+            sh([sys.executable, "-m", "venv", "--clear", directory])
         except RuntimeError:
             need("ensurepip")
-            sh(["python3", "-m", "venv", "--clear", directory])
+            sh([sys.executable, "-m", "venv", "--clear", directory])
         sh([directory / "bin/pip", "install", "-q", "--disable-pip-version-check", *packages])
 
     with _locks["pip"]:
@@ -367,7 +368,7 @@ def go_tests(module, package, pattern, *settings):
         with _locks["go"]:
             source, module_source = sh([go_compiler(), "list", "-f", "{{.Dir}} {{.Module.Dir}}", package], cwd=CLIENTS / module, env=environment).split()
             sh([go_compiler(), "test", "-c", "-o", binary, source], cwd=module_source, env=environment)
-        return ["python3", CLIENTS / "go_tests.py", binary, *settings, pattern]
+        return [sys.executable, CLIENTS / "go_tests.py", binary, *settings, pattern]
     return ready
 
 

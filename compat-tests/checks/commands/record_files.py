@@ -120,7 +120,10 @@ def exports_like_those_of_rpk(desk):
     program = software.go("go-export")()
     text, binary = (desk.run(*program, data=desk.client("print_in_base64", desk.broker.address, topic)).stdout for topic in ("text", "binary"))
     desk.restores("text", "rpk", text, "becomes a tombstone")
-    expect("rpk has replaced bytes", desk.ottla("produce lost --json", binary, code=1).stderr)
+    expect("has the character U\\+FFFD", desk.ottla("produce lost --json", binary, code=1).stderr)
+    # An rpk that was built with Go before 1.27 escapes the character where it replaces bytes, which makes the loss certain.
+    escaped = binary.replace("\ufffd".encode(), rb"\ufffd")
+    expect("rpk has replaced bytes", desk.ottla("produce lost --json", escaped, code=1).stderr)
 
 
 def shown(data):

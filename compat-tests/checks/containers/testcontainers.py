@@ -37,7 +37,7 @@ ROWS = {
     "java-1.16": software.java("OldContainer.java", "org.testcontainers:kafka:1.16.3", *JAVA[1:]),
     "spring-boot": software.java("SpringContainer.java", *SPRING),
     "quarkus": software.java("QuarkusContainers.java", *QUARKUS),
-    "node": software.node("containers.js", "@testcontainers/kafka@12.2.0", "testcontainers@12.2.2", "kafkajs@2.2.4"),
+    "node": software.node("containers.js", "@testcontainers/kafka@12.2.0", "testcontainers@12.2.4", "kafkajs@2.2.4"),
     # testcontainers does not name packaging among its dependencies.
     "python": software.python("containers.py", "testcontainers==4.16.0", "packaging==26.4", "confluent-kafka==2.16.2"),
     "go": software.go("go-containers"),

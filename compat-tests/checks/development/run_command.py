@@ -320,7 +320,7 @@ def ctrl_c_arrives_once_through_the_launcher_of_npm(binary: Path) -> None:
     software.need("node")
     with tempfile.TemporaryDirectory() as package:
         launcher = shutil.copy(software.REPOSITORY / "packages/npm/ottla", package)
-        # In place of the compiled library. With the variable, the launcher stays the parent, as on Node 20.
+        # In place of the compiled library. With the variable, the launcher stays the parent, as on Windows.
         Path(package, "dist").mkdir()
         Path(package, "dist/binary.js").write_text("exports.findBinary = () => process.env.OTTLA_BINARY;")
         ctrl_c_arrives_once_and_ctrl_z_stops_the_job(binary, f"OTTLA_BINARY={binary} node {launcher}")

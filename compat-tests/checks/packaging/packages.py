@@ -155,7 +155,7 @@ def npm_installs_without_a_binary(project: Path) -> None:
 
 
 def npm(directory, profile):
-    os.environ["PATH"] = f"{software.node_program().parent}:{os.environ['PATH']}"
+    os.environ["PATH"] = f"{software.node_directory()}:{os.environ['PATH']}"
     file = build("npm", "*.tgz", profile)
     project = new_project("vitest", directory)
     sh(["npm", "install", "--no-audit", "--no-fund", "--save-dev", file], cwd=project)

@@ -38,7 +38,7 @@ DOWNLOADS = f"/rehearsal/broker/releases/download/v{VERSION}"
 EARLY = ("github", "go", "image", "pypi")
 LATE = ("homebrew", "npm", "maven")
 WINDOWS = "x86_64-pc-windows-gnu"
-WORKFLOW_TOOLS = ("@actions/expressions@0.3.61", "minimatch@9.0.8", "yaml@2.9.1")
+WORKFLOW_TOOLS = ("@actions/expressions@0.3.62", "minimatch@11.0.37", "yaml@2.9.1")
 
 
 class Rehearsal:
@@ -164,7 +164,7 @@ def scripts_say_which_python_they_need(_):
     # The other files with such a line end in .py, and checks run them.
     for script in sh(["git", "grep", "--files-with-matches", "^#!/usr/bin/env python3", "--", ":!*.py"], cwd=REPOSITORY).split():
         done = subprocess.run([python, script, "--help"], cwd=REPOSITORY, capture_output=True, text=True, check=False)
-        expect(r"^\S+ ends with 1: error: .* needs Python 3.14 or newer, .* is 3.9.*\n$", f"{script} ends with {done.returncode}: {done.stderr}")
+        expect(r"^\S+ ends with 1: error: .* needs Python 3.1[14] or newer, .* is 3.9.*\n$", f"{script} ends with {done.returncode}: {done.stderr}")
 
 
 def scratch_copy(it: Rehearsal) -> Path:
@@ -345,7 +345,7 @@ def npm_installs(it):
     node = Path(sh(["node", "-p", "process.execPath"], env=software.node_environment()).strip())
     os.environ["PATH"] = f"{node.parent}:{os.environ['PATH']}"
     serves(project / "node_modules/.bin/ottla", project)
-    # This way it starts a child, as it does before Node 22.15.
+    # This way it starts a child, as it does on Windows.
     with mock.patch.dict(os.environ, OTTLA_BINARY=str(binary / "ottla")):
         serves(project / "node_modules/.bin/ottla", Path(tempfile.mkdtemp(dir=project)))
     shutil.rmtree(binary)

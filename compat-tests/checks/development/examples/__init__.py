@@ -20,7 +20,7 @@ from checks.platforms.computers.computer import run_on_new_computer
 from rig import add_option, libraries, network, software
 from rig.steps import PASSED, Counts, isolated, select_names, total
 
-PYTHON_PACKAGES = ("confluent-kafka[avro,schemaregistry]==2.16.1", "pytest==9.2.0")
+PYTHON_PACKAGES = ("confluent-kafka[avro,schemaregistry]==2.16.2", "pytest==9.2.0")
 NODE_PACKAGES = ("kafkajs@2.2.4", "vitest@5.1.2", "jest@30.5.2")
 JAVA_PACKAGES = ("org.apache.kafka:kafka-streams:4.4.0", "org.slf4j:slf4j-nop:1.7.36")
 # The pages mostly wait for brokers, so more of them can run than there are cores.

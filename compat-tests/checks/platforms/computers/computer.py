@@ -105,14 +105,14 @@ class Computer:
     def prepend_to_path(self, directory: Path) -> None:
         self.environment["PATH"] = f"{directory}:{self.environment['PATH']}"
 
-    def start(self, command: str, stdin: int = subprocess.DEVNULL) -> "Job":
+    def start(self, command: str, stdin: int = subprocess.DEVNULL) -> Job:
         return Job(self, command, stdin)
 
     def run(self, command: str) -> str:
         """The output of a shell command of the user, which must succeed."""
         return self.start(command).wait()
 
-    def _is_ready(self, job: "Job") -> bool:
+    def _is_ready(self, job: Job) -> bool:
         if not re.search(READY, job.output()):
             return False
         # A cluster lists its nodes before they serve.
@@ -120,7 +120,7 @@ class Computer:
         return all(self.run(f"kcat -L -b {node} || true").count("  broker ") == len(nodes) for node in nodes)
 
     @contextlib.contextmanager
-    def serving(self, command: str) -> Iterator["Job"]:
+    def serving(self, command: str) -> Iterator[Job]:
         """Runs a broker or a cluster, which must stop cleanly after the block unless that has killed it."""
         job = self.start(f"exec {command}")
         try:

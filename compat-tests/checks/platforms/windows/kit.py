@@ -23,7 +23,7 @@ from publishing import names
 from publishing.release import VERSION, Release
 
 # The workflow and rig/wine.py install this version.
-PYTHON_VERSION = "3.15"
+PYTHON_VERSION = "3.14"
 # The kit has its own Maven, since the version decides which plugins the repository must have.
 MAVEN_VERSION = "3.10.3"
 

@@ -16,7 +16,7 @@ from rig.steps import require, until
 from rig.values import same
 
 SECONDS = 120
-CONFLUENT = "confluent-kafka==2.16.1"
+CONFLUENT = "confluent-kafka==2.16.2"
 CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
 # Errors of the system count at any level, except those of sockets, from 10000 on: clients may hang up.
 ERROR = re.compile(r"\] (ERROR|FATAL) |panicked|\(os error \d{1,4}\)")
