@@ -17,7 +17,7 @@ PARENT_POM = REPOSITORY / "packages/pom.xml"
 JAVA = REPOSITORY / "packages/java"
 SPRING_KAFKA = REPOSITORY / "packages/spring-kafka"
 NPM = REPOSITORY / "packages/npm"
-JUNIT = "org.junit.platform:junit-platform-console-standalone:1.12.2"
+JUNIT = "org.junit.platform:junit-platform-console-standalone:1.14.5"
 
 # `lint` and the preparation of `faults` ask for the same builds at the same time.
 _java_lock = threading.Lock()

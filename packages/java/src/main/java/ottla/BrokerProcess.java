@@ -82,9 +82,7 @@ record BrokerProcess(Process process, JsonObject addresses, Log errors, Map<Inte
     /** On a thread, because a read from a pipe has no timeout. */
     private static FutureTask<JsonObject> readAddresses(Process process) {
         var addresses = new FutureTask<>(() -> JsonParser.object().from(Objects.requireNonNull(process.inputReader(StandardCharsets.UTF_8).readLine())));
-        Thread reader = new Thread(addresses, "ottla-start");
-        reader.setDaemon(true);
-        reader.start();
+        Thread.ofPlatform().name("ottla-start").daemon().start(addresses);
         return addresses;
     }
 
@@ -120,7 +118,7 @@ record BrokerProcess(Process process, JsonObject addresses, Log errors, Map<Inte
         }
         try (Stream<Path> files = Files.walk(Path.of(directory))) {
             files.sorted(Comparator.reverseOrder()).map(Path::toFile).forEach(File::delete);
-        } catch (IOException | UncheckedIOException | InvalidPathException ignored) {
+        } catch (IOException | UncheckedIOException | InvalidPathException _) {
             // It may be gone already, and this error would hide the test's own.
         }
     }
@@ -142,7 +140,7 @@ record BrokerProcess(Process process, JsonObject addresses, Log errors, Map<Inte
         // On Windows, destroy() leaves a process no time to remove its data.
         try {
             process.getOutputStream().close();
-        } catch (IOException ignored) {
+        } catch (IOException _) {
             // It has ended already, or is killed after the timeout.
         }
     }

@@ -91,7 +91,7 @@ final class ClassPathSeeds {
     private void forEachCopy(Comparator<Path> order, Consumer<File> action) {
         try (Stream<Path> files = Files.walk(temporary)) {
             files.sorted(order).map(Path::toFile).forEach(action);
-        } catch (IOException | UncheckedIOException ignored) {
+        } catch (IOException | UncheckedIOException _) {
             // They may be gone already, and this error would hide the test's own.
         }
     }

@@ -26,7 +26,7 @@ final class LogFile implements Log {
     public synchronized void close() {
         try {
             file.close();
-        } catch (IOException ignored) {
+        } catch (IOException _) {
             // Nothing was written, so nothing is lost.
         }
     }

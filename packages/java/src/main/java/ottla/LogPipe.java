@@ -69,7 +69,7 @@ final class LogPipe implements Log {
             for (int count = in.read(chunk); count >= 0; count = in.read(chunk)) {
                 append(chunk, count);
             }
-        } catch (IOException ignored) {
+        } catch (IOException _) {
             // A broken pipe is an end, too.
         }
     }

@@ -47,6 +47,6 @@ final class TestMarks {
         if (marks.size() != 1) {
             throw new IllegalStateException("The start of this test is not known: call mark() there, and use awaitRecordsAfter().");
         }
-        return marks.get(0);
+        return marks.getFirst();
     }
 }

@@ -84,9 +84,7 @@ final class TestWindow {
         ControlClient client = client();
         // On a thread, because a read from a socket ignores the interrupt that ends a test after its own timeout.
         var response = new FutureTask<>(() -> client.send("GET", path, null, httpTimeoutMs));
-        Thread caller = new Thread(response, "ottla-wait");
-        caller.setDaemon(true);
-        caller.start();
+        Thread.ofPlatform().name("ottla-wait").daemon().start(response);
         try {
             return response.get();
         } catch (ExecutionException failed) {
@@ -103,7 +101,7 @@ final class TestWindow {
 
     /** Either address covers the whole cluster, but only {@code control} also responds while the first node is down. */
     ControlClient client() {
-        String address = process.addresses().getString("control", process.nodes().get(0).getString("http"));
+        String address = process.addresses().getString("control", process.nodes().getFirst().getString("http"));
         if (address == null) {
             throw new IllegalStateException("The broker has no HTTP listener: set ottla.http.listener.");
         }

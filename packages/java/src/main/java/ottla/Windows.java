@@ -16,10 +16,8 @@ final class Windows {
     private Windows() {}
 
     /** By default, the JDK puts quotes around an argument with blanks, but does not escape those in it, as in a JAAS setting. */
-    @SuppressWarnings("removal")
     static List<String> escapeQuotes(List<String> command) {
-        String byDefault = String.valueOf(System.getSecurityManager() == null);
-        boolean jdkEscapes = System.getProperty("jdk.lang.Process.allowAmbiguousCommands", byDefault).equalsIgnoreCase("false");
+        boolean jdkEscapes = "false".equalsIgnoreCase(System.getProperty("jdk.lang.Process.allowAmbiguousCommands"));
         if (jdkEscapes) {
             return command;
         }

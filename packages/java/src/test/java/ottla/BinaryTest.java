@@ -55,12 +55,12 @@ class BinaryTest {
 
     @Test
     void concurrentCallsGetAWholeFile() throws Exception {
-        var threads = Executors.newCachedThreadPool();
         Callable<String> read = () -> Files.readString(binary.extract(cache));
-        for (var content : threads.invokeAll(Collections.nCopies(8, read))) {
-            assertEquals(CONTENT, content.get());
+        try (var threads = Executors.newCachedThreadPool()) {
+            for (var content : threads.invokeAll(Collections.nCopies(8, read))) {
+                assertEquals(CONTENT, content.get());
+            }
         }
-        threads.shutdown();
         assertEquals(1, cache.resolve("ottla").toFile().list().length);
     }
 
