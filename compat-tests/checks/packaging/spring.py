@@ -34,6 +34,8 @@ def project_for(directory: str, pom: str, with_server: bool, boot_version: str |
         text = re.sub("(?s)<exclusions>.*</exclusions>", "", text)
     if boot_version:
         text = re.sub("<version>.*</version>", f"<version>{boot_version}</version>", text, count=1)
+        # Spring Boot 3.2 runs on Java 25, but its component scan cannot read the class files of that version.
+        text = re.sub("<java.version>.*</java.version>", "<java.version>21</java.version>", text)
     (project / "pom.xml").write_text(text)
     return project
 

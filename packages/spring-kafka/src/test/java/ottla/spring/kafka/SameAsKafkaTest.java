@@ -4,25 +4,26 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.net.ServerSocket;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import org.apache.kafka.clients.admin.NewTopic;
-import org.apache.kafka.common.utils.AppInfoParser;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.condition.DisabledOnOs;
 import org.junit.jupiter.api.condition.OS;
 import org.junit.jupiter.api.io.TempDir;
+import org.springframework.core.io.support.PropertiesLoaderUtils;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
 import org.springframework.kafka.test.EmbeddedKafkaKraftBroker;
 import ottla.spring.OttlaKafkaBroker;
 
 /** These also run on Spring's own broker, with the adapter off. Two brokers with the same settings are what two cached contexts have. */
 class SameAsKafkaTest {
-    private static final boolean IS_KAFKA_3 = AppInfoParser.getVersion().startsWith("3.");
+    private static final boolean IS_KAFKA_3 = kafkaVersion().startsWith("3.");
 
     private final List<EmbeddedKafkaBroker> brokers = new ArrayList<>();
     @TempDir Path directory;
@@ -39,7 +40,7 @@ class SameAsKafkaTest {
 
     @Test
     void twoBrokersWithTheSameListenersBeforeKafka39() throws IOException {
-        assumeTrue(IS_KAFKA_3 && !AppInfoParser.getVersion().startsWith("3.9."));
+        assumeTrue(IS_KAFKA_3 && !kafkaVersion().startsWith("3.9."));
         assertTwoRun(Map.of("listeners", "PLAINTEXT://localhost:" + freePort()), 0);
     }
 
@@ -82,6 +83,15 @@ class SameAsKafkaTest {
     private static int freePort() throws IOException {
         try (var socket = new ServerSocket(0)) {
             return socket.getLocalPort();
+        }
+    }
+
+    /** The class that has the version is in another package in Kafka 4.4. */
+    private static String kafkaVersion() {
+        try {
+            return PropertiesLoaderUtils.loadAllProperties("kafka/kafka-version.properties").getProperty("version");
+        } catch (IOException error) {
+            throw new UncheckedIOException(error);
         }
     }
 }
