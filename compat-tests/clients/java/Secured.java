@@ -3,7 +3,10 @@
 import java.io.*;
 import java.time.Duration;
 import java.util.*;
+import javax.security.auth.Subject;
 import javax.security.auth.callback.Callback;
+import javax.security.auth.callback.NameCallback;
+import javax.security.auth.callback.PasswordCallback;
 import javax.security.auth.login.AppConfigurationEntry;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
@@ -14,6 +17,7 @@ import org.apache.kafka.common.serialization.*;
 public class Secured {
     static final String STORE_PASSWORD = "store-secret";
     static final boolean BEFORE_2_0 = Secured.class.getResource("/org/apache/kafka/common/security/oauthbearer/OAuthBearerLoginModule.class") == null;
+    static final boolean IS_2_0 = !BEFORE_2_0 && Secured.class.getResource("/org/apache/kafka/common/security/auth/SaslExtensions.class") == null;
 
     record Job(String action, String address, String tls, String certificates, String mechanism, String user, String password,
                String token, String topic, String group, int count, String value, int loginSeconds) {}
@@ -54,6 +58,7 @@ public class Secured {
             settings.put("sasl.mechanism", job.mechanism);
             settings.put("sasl.jaas.config", "org.apache.kafka.common.security." + module.formatted(job.user, job.password, job.token));
             if (job.mechanism.equals("OAUTHBEARER")) settings.put("sasl.login.callback.handler.class", "Secured$TokenLogin");
+            if (IS_2_0) settings.put("sasl.client.callback.handler.class", "Secured$Credentials");
         }
         return settings;
     }
@@ -72,6 +77,25 @@ public class Secured {
 
         public void handle(Callback[] callbacks) {
             if (callbacks[0] instanceof OAuthBearerTokenCallback callback) callback.token(token);
+        }
+
+        public void close() {}
+    }
+
+    /** Passes the login's credentials to SASL. The handlers of client 2.0 call Subject.getSubject, which throws since Java 24. */
+    public static class Credentials implements AuthenticateCallbackHandler {
+        public void configure(Map<String, ?> settings, String mechanism, List<AppConfigurationEntry> entries) {}
+
+        public void handle(Callback[] callbacks) {
+            Subject subject = Subject.current();
+            for (Callback callback : callbacks) {
+                switch (callback) {
+                    case NameCallback name -> name.setName(subject.getPublicCredentials(String.class).iterator().next());
+                    case PasswordCallback password -> password.setPassword(subject.getPrivateCredentials(String.class).iterator().next().toCharArray());
+                    case OAuthBearerTokenCallback token -> token.token(subject.getPrivateCredentials(OAuthBearerToken.class).iterator().next());
+                    default -> {} // SCRAM's extensions stay empty.
+                }
+            }
         }
 
         public void close() {}
