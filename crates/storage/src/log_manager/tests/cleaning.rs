@@ -1,5 +1,8 @@
 //! Compaction of several logs: which comes first, and errors.
 
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+
 use super::*;
 use crate::log_manager::FailedLogs;
 
@@ -231,4 +234,35 @@ fn the_cleaner_skips_a_log_that_fails_and_tries_it_again_later() {
     failed.retry_after(backoff, Duration::from_secs(115));
     assert_eq!(store.dirtiest(&failed).unwrap().0, first);
     assert!(store.clean(first, &LIMITS, &mut Unhurried));
+}
+
+#[test]
+fn work_on_demand_gets_its_turn_between_two_compactions() {
+    let site = Site::new(&["/a"]);
+    let (store, _) = site.loaded();
+    let (compactions, is_done) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let waits: Vec<usize> = std::thread::scope(|scope| {
+        // As the cleaner does with a backlog: it takes the lock again at once.
+        scope.spawn(|| {
+            while !is_done.load(SeqCst) && compactions.load(SeqCst) < 2000 {
+                let _alone = store.maintenance.lock();
+                compactions.fetch_add(1, SeqCst);
+                std::thread::park_timeout(Duration::from_millis(3));
+            }
+        });
+        let wait = |_| {
+            let last = compactions.load(SeqCst);
+            while compactions.load(SeqCst) == last && last < 2000 {
+                std::thread::yield_now();
+            }
+            let before = compactions.load(SeqCst);
+            let _alone = store.maintenance.lock();
+            compactions.load(SeqCst) - before
+        };
+        let waits = (0..40).map(wait).collect();
+        is_done.store(true, SeqCst);
+        waits
+    });
+    // A busy machine can delay a thread before it has queued for the lock.
+    assert!(waits.iter().sum::<usize>() < 400, "compactions that went first: {waits:?}");
 }
