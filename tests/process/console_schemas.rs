@@ -65,6 +65,13 @@ fn a_producer_without_a_url_says_that_it_waits_for_its_broker_for_max_block_ms()
 }
 
 #[test]
+fn a_producer_without_a_url_needs_no_broker_before_its_first_line() {
+    let options =
+        format!("--bootstrap-server 127.0.0.1:1 --topic t --property value.schema={AVRO}");
+    finish(&mut ottla(&format!("avro-console-producer {options} --max-block-ms 500")), "").ok();
+}
+
+#[test]
 fn a_refused_call_leaves_no_subject_and_no_topic() {
     let registry = Registry::start();
     let producer = format!("avro-console-producer --topic t --property value.schema={AVRO}");

@@ -12,6 +12,7 @@ mod sender;
 #[cfg(test)]
 mod tests;
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
@@ -268,6 +269,17 @@ impl<T> Producer<T> {
     /// A handle with which other threads end the wait of [`Self::poll`].
     pub fn waker(&self) -> Waker {
         self.session.waker()
+    }
+
+    /// Waits up to `max.block.ms` for a connection to any broker. This creates no topic.
+    pub fn await_broker(&mut self) -> Result<(), ClientError> {
+        let max_block = self.sender.settings().max_block;
+        let client = &mut self.session.client;
+        let usual =
+            std::mem::replace(&mut Rc::make_mut(&mut client.settings).api_timeout, max_block);
+        let connected = client.retry(|client| client.any().map(drop));
+        Rc::make_mut(&mut client.settings).api_timeout = usual;
+        connected
     }
 
     /// Waits until the partitions of the topic are known. The broker may create the topic.

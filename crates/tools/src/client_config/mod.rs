@@ -591,27 +591,12 @@ impl ClientConfig {
             Spelling::Kafka => self.into_warnings(),
             Spelling::Ottla => self.into_notes()?,
         };
+        let report = |line: &str| drop(writeln!(Messages(&mut io::stderr()), "{line}"));
         remarks.iter().for_each(|remark| report(&format!("{}: {remark}", label(spelling))));
-        Ok(reporting_client(settings, failure_note))
+        let client = Client::new(settings, SystemClock::shared(), Box::new(report));
+        client.set_failure_note(failure_note);
+        Ok(client.with_no_broker_advice(NO_BROKER_ADVICE))
     }
-
-    /// Waits for a broker as long as a producer with these settings would.
-    pub fn await_broker(&self, client_id: &str) -> Result<(), Failure> {
-        let mut settings = self.connection(client_id)?;
-        settings.api_timeout = self.millis("max.block.ms", settings.api_timeout)?;
-        let mut client = reporting_client(settings, self.withheld_file_note());
-        Ok(client.retry(|client| client.any().map(drop))?)
-    }
-}
-
-fn report(line: &str) {
-    let _ = writeln!(Messages(&mut io::stderr()), "{line}");
-}
-
-fn reporting_client(settings: ClientSettings, failure_note: Option<String>) -> Client {
-    let client = Client::new(settings, SystemClock::shared(), Box::new(report));
-    client.set_failure_note(failure_note);
-    client.with_no_broker_advice(NO_BROKER_ADVICE)
 }
 
 /// Parses a boolean in any of the spellings that Java or librdkafka accepts.

@@ -19,8 +19,6 @@ use crate::{
     Console, Failure, Given, Properties, Tool, pairs, read_properties, set, warn_of_others,
 };
 
-const CLIENT_ID: &str = "console-producer";
-
 /// Writes each line of the standard input to a topic, as one record.
 #[derive(Debug, Parser)]
 pub struct Options {
@@ -138,6 +136,9 @@ impl Tool for Options {
         let mut config = ClientConfig::new(&properties);
         let topic = self.topic.as_deref().unwrap_or_default();
         let schemas = self.schema_reader(topic, &reading, &mut config, console)?;
+        let seeks_registry = schemas.is_some()
+            && config.text(REGISTRY_SETTING).is_none()
+            && ClientConfig::new(&reading).text(REGISTRY_SETTING).is_none();
         let expansion = if schemas.is_some() { MAX_EXPANSION } else { 1 };
         let request_timeout = Duration::from_millis(self.request_timeout_ms);
         let settings = config.producer(&ProducerSettings {
@@ -145,7 +146,7 @@ impl Tool for Options {
             buffer_memory: BUFFER_BYTES,
             ..Default::default()
         })?;
-        let client = config.client(CLIENT_ID)?;
+        let client = config.client("console-producer")?;
         let input = LineInput {
             topic,
             max_len: settings.max_request_size.saturating_mul(expansion),
@@ -153,7 +154,7 @@ impl Tool for Options {
             layout: Layout::RawLines,
             on_refusal: if self.sync { OnRefusal::Stop } else { OnRefusal::Report },
             pacer: None,
-            sender: &mut LineSender { format, schemas },
+            sender: &mut LineSender { format, schemas, seeks_registry },
         };
         write_lines(Producer::new(client, topic, settings)?, input, console).map(drop)
     }
@@ -162,6 +163,8 @@ impl Tool for Options {
 struct LineSender {
     format: LineFormat,
     schemas: Option<SchemaReader>,
+    /// True until the first line, if no URL is given. Only the broker can then tell which registry is its own.
+    seeks_registry: bool,
 }
 
 impl ItemSender for LineSender {
@@ -176,6 +179,9 @@ impl ItemSender for LineSender {
         let number = place.number;
         let mut buffers = Default::default();
         let mut record = self.format.record(line, number).map_err(Failure::Message)?;
+        if std::mem::take(&mut self.seeks_registry) {
+            producer.await_broker()?;
+        }
         if let Some(schemas) = &self.schemas {
             let failed = |reason| Failure::Message(format!("Line {number}: {reason}"));
             for warning in schemas.encode(&mut record, &mut buffers).map_err(failed)? {
@@ -202,10 +208,6 @@ impl Options {
         let format = format_of_reader(&self.line_reader)
             .ok_or_else(|| Failure::Message(format!("{} is not supported", self.line_reader)))?;
         let mut config = ClientConfig::new(reading);
-        // Without a URL, only the broker can tell which registry is its own.
-        if config.text(REGISTRY_SETTING).is_none() && client.text(REGISTRY_SETTING).is_none() {
-            client.await_broker(CLIENT_ID)?;
-        }
         let reader = SchemaReader::new(format, topic, registry(&mut config, client)?, &mut config)?;
         warn_of_unread(config, &LineFormat::PROPERTIES, console.err)?;
         Ok(Some(reader))
