@@ -432,7 +432,7 @@ def the_first_process_of_a_container_reaps_orphans(binary: Path) -> None:
 
 
 def spring_boot_reads_the_variables(binary: Path) -> None:
-    jars = software.jars("org.springframework.boot:spring-boot-kafka:4.0.7")
+    jars = software.jars("org.springframework.boot:spring-boot-kafka:4.2.1")
     with new_user(binary) as user:
         (user.home / "Show.java").write_text(SPRING)
         user.variables.update(SPRING_KAFKA_BOOTSTRAP_SERVERS="", SPRING_KAFKA_BOOTSTRAPSERVERS="")
@@ -480,13 +480,13 @@ def spring_boot_gets_the_ca_and_the_login(binary: Path) -> None:
     for version in BOOT_VERSIONS:
         lines = connect_spring_boot(binary, version, OF_THE_TEAM, "--spring", password='a "b\\${HOME}${c:d}${e')
         expect("(?s)only-protocol.properties PLAIN USER_INFO.*jks.properties SCRAM-SHA-512.*brackets.yml SCRAM-SHA-512", lines)
-    connect_spring_boot(binary, "4.0", {"empty.properties": ""}, "--spring", prefix="SPRING_KAFKA_SECURITY_PROTOCOL=SASL_SSL")
+    connect_spring_boot(binary, "4.2", {"empty.properties": ""}, "--spring", prefix="SPRING_KAFKA_SECURITY_PROTOCOL=SASL_SSL")
 
 
 def spring_boot_can_still_pass_them_by_itself(binary: Path) -> None:
     for version in BOOT_VERSIONS:
         connect_spring_boot(binary, version, BY_THEMSELVES, "--spring")
-    connect_spring_boot(binary, "4.0", BY_THEMSELVES | {"in-code.properties": SASL_SSL})
+    connect_spring_boot(binary, "4.2", BY_THEMSELVES | {"in-code.properties": SASL_SSL})
 
 
 QUICK_STEPS = [

@@ -42,7 +42,7 @@ public class Main {
     }
 }
 """
-BOOT_JARS = ["org.springframework.boot:spring-boot-kafka:4.0.7", "org.springframework.boot:spring-boot-autoconfigure:4.0.7"]
+BOOT_JARS = ["org.springframework.boot:spring-boot-kafka:4.2.1", "org.springframework.boot:spring-boot-autoconfigure:4.2.1"]
 STREAM_JARS = ["org.springframework.cloud:spring-cloud-stream-binder-kafka:4.3.0", "org.slf4j:slf4j-api:2.0.17"]
 MICRONAUT_JARS = ["io.micronaut.kafka:micronaut-kafka:5.9.0",
                   *(f"io.micronaut:micronaut-{part}:4.9.9" for part in ("messaging", "json-core", "jackson-databind", "inject", "context"))]
@@ -59,8 +59,8 @@ APPLICATIONS = [
 # Spring Boot 3.2 has another parser of placeholders than 3.4 and later.
 BOOT_VERSIONS = {
     "3.2": ["org.springframework.boot:spring-boot-autoconfigure:3.2.12", "org.springframework.kafka:spring-kafka:3.1.10"],
-    "3.5": ["org.springframework.boot:spring-boot-autoconfigure:3.5.6", "org.springframework.kafka:spring-kafka:3.3.16"],
-    "4.0": BOOT_JARS,
+    "3.5": ["org.springframework.boot:spring-boot-autoconfigure:3.5.16", "org.springframework.kafka:spring-kafka:3.3.16"],
+    "4.2": BOOT_JARS,
 }
 YAML_JAR = "org.yaml:snakeyaml:2.4"
 # Starts an application for each file of settings, and connects each kind of client.

@@ -58,7 +58,7 @@ ROWS = {
     "java-4.3.1": java("Client.java", clients("4.3.1"), built_with=[clients("3.9.2")]),
     "java-4.4.0": java("Client.java", clients("4.4.0"), built_with=[clients("3.9.2")]),
     "ui": java("Ui.java", clients("4.4.0")),
-    "spring-boot": java("SpringShop.java", "org.springframework.boot:spring-boot-starter-kafka:4.0.7"),
+    "spring-boot": java("SpringShop.java", "org.springframework.boot:spring-boot-starter-kafka:4.2.1"),
     "kafka-tools": java("Tools.java", *software.KAFKA_COORDINATES),
 }
 # Tests in the source code of clients, and the settings that they require. They use random topic names and do not delete the topics.

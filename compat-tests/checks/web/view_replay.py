@@ -18,7 +18,7 @@ from rig.terminal import LocalBroker, local_broker
 from rig.values import same
 from rig.view_records import post
 
-SPRING = "org.springframework.boot:spring-boot-starter-kafka:4.0.7"
+SPRING = "org.springframework.boot:spring-boot-starter-kafka:4.2.1"
 # More than the list loads, so that it does not show the older payment.
 ORDERS = 60
 TARGET = "document.querySelector('dialog [name=name]').value"
