@@ -60,11 +60,11 @@ def python() -> Path:
 
 
 def java() -> Path:
-    return runtime("openjdk=17") / "Library/lib/jvm/bin/java.exe"
+    return runtime("openjdk=25") / "Library/lib/jvm/bin/java.exe"
 
 
 def node() -> Path:
-    return runtime("nodejs=22") / "node.exe"
+    return runtime("nodejs=26") / "node.exe"
 
 
 def drive_c() -> Path:
