@@ -697,6 +697,9 @@ def normalised(text, tool):
         text = re.sub(pattern, replacement, text)
     lines, traces = set(), set()
     for line in text.splitlines():
+        if tool.startswith("verifiable-"):
+            # Jackson writes the fields in the order of reflection, which differs between JVMs.
+            line = ",".join(sorted(re.split(r"[{},]", line))) if line.startswith("{") else line
         is_trace = EXCEPTION.match(line)
         while found := EXCEPTION.search(line):
             line = line[:found.start()] + line[found.end():]
