@@ -63,10 +63,6 @@ def java() -> Path:
     return runtime("openjdk=25") / "Library/lib/jvm/bin/java.exe"
 
 
-def node() -> Path:
-    return runtime("nodejs=26") / "node.exe"
-
-
 def drive_c() -> Path:
     return Path(os.environ["WINEPREFIX"]) / "drive_c"
 
