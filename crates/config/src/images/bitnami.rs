@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use ottla_security::sasl::jaas::quote;
 use ottla_security::sasl::{Mechanism, ScramHash};
 
-use super::security::{InitialUser, NO_TLS, Translation};
+use super::security::{InitialUser, NO_TLS, Translation, read_pem, read_value};
 use crate::ConfigError;
 use crate::java_options::JAAS_FILE;
 use crate::listeners::SecurityProtocol;
@@ -60,7 +60,7 @@ fn values(image: &mut Translation<'_>, names: &[&'static str]) -> Result<Values,
     for name in names {
         let of_file = format!("{name}_FILE");
         let value = match (image.take(name), image.take(&of_file)) {
-            (_, Some(path)) => Some(image.read(&of_file, &image.path(path))?),
+            (_, Some(path)) => Some(read_value(&of_file, &image.path(path))?),
             (value, None) => value.map(str::to_owned),
         };
         values.extend(value.map(|value| (*name, value)));
@@ -124,9 +124,9 @@ fn add_stores(
         let store = required(image, &format!("kafka.keystore.{extension}"))?;
         image.fill("ssl.keystore.type", kind.to_owned(), ORIGIN)?;
         if is_pem {
-            let key = image.read(TLS_TYPE, &required(image, "kafka.keystore.key")?)?;
+            let key = read_pem(TLS_TYPE, &required(image, "kafka.keystore.key")?)?;
             image.set("ssl.keystore.key", key, ORIGIN)?;
-            image.set("ssl.keystore.certificate.chain", image.read(TLS_TYPE, &store)?, ORIGIN)?;
+            image.set("ssl.keystore.certificate.chain", read_pem(TLS_TYPE, &store)?, ORIGIN)?;
         } else {
             image.set("ssl.keystore.location", store.display().to_string(), ORIGIN)?;
         }

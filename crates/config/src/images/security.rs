@@ -67,6 +67,25 @@ pub fn complete(
     bitnami::complete(&mut translation)
 }
 
+/// Reads a text file, such as one with a password, that the variable `name` leads to.
+pub(super) fn read_value(name: &str, path: &Path) -> Result<String, ConfigError> {
+    read(name, path, text_file::decode)
+}
+
+/// Reads a PEM file. The attributes that OpenSSL prints between the blocks need not be UTF-8.
+pub(super) fn read_pem(name: &str, path: &Path) -> Result<String, ConfigError> {
+    read(name, path, |bytes| Ok(String::from_utf8_lossy(bytes).into_owned()))
+}
+
+fn read(
+    name: &str,
+    path: &Path,
+    decode: fn(&[u8]) -> Result<String, String>,
+) -> Result<String, ConfigError> {
+    let failed = |error| ConfigError::Conflict(format!("environment {name}: {error}"));
+    read_text(path, decode).map(|text| text.java_trim().to_owned()).map_err(failed)
+}
+
 impl<'a> Translation<'a> {
     pub fn path(&self, path: &str) -> PathBuf {
         self.root.join(path.trim_start_matches('/'))
@@ -77,12 +96,6 @@ impl<'a> Translation<'a> {
         let origin = format!("environment {name}");
         self.config.others.retain(|_, given| given.origin != origin);
         self.variables.get(name)
-    }
-
-    /// The content of a file that a variable names.
-    pub fn read(&self, name: &str, path: &Path) -> Result<String, ConfigError> {
-        let failed = |error| ConfigError::Conflict(format!("environment {name}: {error}"));
-        read_text(path, text_file::decode).map(|text| text.java_trim().to_owned()).map_err(failed)
     }
 
     pub fn is_set(&self, key: &str) -> bool {
@@ -128,8 +141,8 @@ impl<'a> Translation<'a> {
         let is_required = advertised.iter().any(|entry| entry.contains("SSL://"))
             && (asks || !name.contains("TRUSTSTORE"));
         let path = self.path(&format!("{SECRETS}/{file}"));
-        let text = match self.read(name, &path) {
-            Ok(text) if name.ends_with("_CREDENTIALS") => text,
+        let text = match std::fs::read(&path) {
+            Ok(_) if name.ends_with("_CREDENTIALS") => read_value(name, &path)?,
             Ok(_) => path.display().to_string(),
             // The value is not quoted: people put the password itself there.
             Err(_) => {

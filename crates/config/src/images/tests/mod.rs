@@ -32,16 +32,16 @@ pub(super) fn container(variables: &[&str]) -> Setup {
 }
 
 impl Setup {
-    pub fn append(self, path: &str, text: &str) -> Self {
+    pub fn append(self, path: &str, bytes: impl AsRef<[u8]>) -> Self {
         let path = self.root.path().join(path.trim_start_matches('/'));
         fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(&path, fs::read_to_string(&path).unwrap_or_default() + text).unwrap();
+        fs::write(&path, [&fs::read(&path).unwrap_or_default(), bytes.as_ref()].concat()).unwrap();
         self
     }
 
     fn mount(self, name: &str, point: &str, mode: &str) -> Self {
         let line = format!("2 1 8:1 /volumes/{name}/_data {point} {mode} - ext4 /dev/a rw\n");
-        self.append("/proc/self/mountinfo", &line)
+        self.append("/proc/self/mountinfo", line)
     }
 
     fn volume(self, point: &str) -> Self {

@@ -13,11 +13,17 @@ const STORES: [&str; 4] = [
     "KAFKA_SSL_KEYSTORE_PASSWORD=other",
 ];
 
+/// Returns a store that keytool or OpenSSL has written.
+fn fixture(name: &str) -> Vec<u8> {
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../security/src/tls/tests/fixtures");
+    std::fs::read(format!("{directory}/{name}")).unwrap()
+}
+
 fn apache(listeners: &str, more: &[&str]) -> Setup {
     let listeners = format!("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:1{listeners}");
     let protocols = "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT,SSL:SSL,OWN:SSL";
     container(&[&STORES, more, &[&listeners, protocols]].concat())
-        .append("/etc/kafka/secrets/store.jks", "")
+        .append("/etc/kafka/secrets/store.jks", fixture("keytool.jks"))
         .append("/etc/kafka/secrets/password", "hunter2\n")
 }
 
@@ -54,6 +60,31 @@ fn apaches_variables_name_stores_and_files_with_passwords() {
     assert!(config.text("ssl.keystore.location").is_some());
     assert_eq!(config.text("ssl.keystore.password").as_deref(), Some("other"));
     assert!(apache("", &[]).warnings().contains("FILENAME has no effect: no listener uses TLS"));
+}
+
+#[test]
+fn a_truststore_is_not_text() {
+    for name in ["trust.jks", "trust.p12"] {
+        let setup = apache(",SSL://a:2", &["KAFKA_SSL_CLIENT_AUTH=required"]);
+        let config = setup.append("/etc/kafka/secrets/trust.jks", fixture(name)).load();
+        assert!(config.text("ssl.truststore.location").unwrap().ends_with("trust.jks"));
+    }
+}
+
+#[test]
+fn a_password_that_is_not_utf8_is_not_called_missing() {
+    let error = apache(",SSL://a:2", &[]).append("/etc/kafka/secrets/password", b"\xe4").error();
+    assert!(error.contains("line 2 is not UTF-8") && !error.contains("hunter2"), "{error}");
+}
+
+#[test]
+fn bitnamis_pem_files_can_have_attributes_in_latin1() {
+    let pem = [&b"Bag Attributes\n    friendlyName: zo\xeb\n"[..], &fixture("plain.pem")].concat();
+    let mut setup = bitnami(["SSL", "SSL", "PLAINTEXT"], &["KAFKA_TLS_TYPE=PEM"]);
+    for file in ["keystore.pem", "keystore.key", "truststore.pem"] {
+        setup = setup.append(&format!("/bitnami/kafka/config/certs/kafka.{file}"), &pem);
+    }
+    assert!(setup.load().text("ssl.keystore.key").unwrap().contains("PRIVATE KEY"));
 }
 
 #[test]
