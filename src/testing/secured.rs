@@ -117,6 +117,7 @@ impl SecuredCluster {
             api_timeout: Duration::from_secs(60),
             security: own_security(&self.node(1).parts().config.current()).unwrap(),
             local: None,
+            is_read_only: false,
         };
         Client::new(settings, SystemClock::shared(), Box::new(|_| {}))
     }

@@ -30,6 +30,7 @@ mod filters;
 mod input;
 mod lost_transactions;
 mod matches;
+mod named_clusters;
 mod produce_refusals;
 mod records;
 mod registry;

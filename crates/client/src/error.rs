@@ -6,6 +6,8 @@ use ottla_network::exchange::ResponseError;
 use ottla_protocol::{ApiError, DecodeError, EncodeError, ErrorCode, Str};
 use ottla_types::HostPort;
 
+use super::READ_ONLY_SETTING;
+
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
@@ -55,6 +57,9 @@ pub enum ClientError {
     /// The cluster does not serve an idempotent producer, and has responded with this error.
     #[error("{0}")]
     NoIdempotence(Box<Self>),
+    /// The client is read-only, and has not sent this change.
+    #[error("The client settings have {READ_ONLY_SETTING}=true, which forbids {0}")]
+    ReadOnly(&'static str),
     /// The last error of several attempts.
     #[error("Timed out: {0}")]
     TimedOut(Box<Self>),
@@ -87,6 +92,7 @@ impl Clone for ClientError {
             Self::Answer(error) => Self::Answer(error.clone()),
             Self::TimedOut(last) => Self::TimedOut(last.clone()),
             Self::NoIdempotence(cause) => Self::NoIdempotence(cause.clone()),
+            Self::ReadOnly(change) => Self::ReadOnly(change),
             Self::NoBroker => Self::NoBroker,
             Self::Stopped => Self::Stopped,
         }

@@ -28,6 +28,7 @@ pub mod offsets;
 pub mod partitioner;
 mod pipeline;
 pub mod producer;
+mod read_only;
 mod route;
 mod runtime;
 pub mod sample;
@@ -72,6 +73,7 @@ pub use self::error::{ClientError, check};
 pub use self::lanes::Waker;
 use self::link::{decode, encode_up_to};
 use self::metadata::Metadata;
+pub use self::read_only::READ_ONLY_SETTING;
 pub use self::route::is_loopback_host;
 use self::route::{Route, SEPARATE_TUNNELS};
 use self::runtime::Runtime;
@@ -109,6 +111,8 @@ pub struct ClientSettings {
     pub security: Security,
     /// The broker of this process, if the client runs in one.
     pub local: Option<LocalBroker>,
+    /// If this is true, every request that could change the cluster fails before it is sent.
+    pub is_read_only: bool,
 }
 
 /// A broker that is reached without the network and without [`ClientSettings::security`]. It gets
@@ -198,6 +202,7 @@ impl Client {
             api_timeout: Duration::from_secs(60),
             security: Security::default(),
             local: None,
+            is_read_only: false,
         };
         Self::new(settings, ottla_system::sys::clock::SystemClock::shared(), Box::new(|_| {}))
     }
@@ -275,6 +280,11 @@ impl Client {
     /// True if the client's nodes are controllers.
     pub fn uses_controllers(&self) -> bool {
         self.settings.controllers
+    }
+
+    /// Returns true if the client refuses to change the cluster.
+    pub fn is_read_only(&self) -> bool {
+        self.settings.is_read_only
     }
 
     /// The brokers by id, according to the last metadata.

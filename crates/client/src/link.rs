@@ -20,7 +20,7 @@ use ottla_system::sys::clock::{Clock, wall_now};
 use ottla_types::Timestamp;
 
 use super::connector::{Connector, Opening, Race, channel_error};
-use super::{Address, Client, ClientError};
+use super::{Address, Client, ClientError, read_only};
 
 /// The newest version of a request that both sides support.
 pub fn version_of<Q: Message>(exchange: &Exchange) -> Result<i16, ClientError> {
@@ -283,7 +283,11 @@ impl Link {
             let Some((expectation, encode)) = self.waiting.pop_front_if(|_| may_begin) else {
                 break;
             };
-            self.in_flight.push_back((expectation, encode(&mut self.exchange)?));
+            let request = encode(&mut self.exchange)?;
+            if self.connector.settings.is_read_only {
+                read_only::check(&request.frame)?;
+            }
+            self.in_flight.push_back((expectation, request));
             self.is_new = false;
         }
         if channel.take_progress() {

@@ -36,7 +36,8 @@ pub struct Session<K> {
     changes_any: bool,
     /// Since when addresses are unreachable; `None` after the report.
     unreachable: SortedMap<Address, Option<Duration>>,
-    /// A failed authentication, or a connection to the wrong cluster or broker, which ends the session.
+    /// A failed authentication, a connection to the wrong cluster or broker, or a change that a read-only
+    /// client has refused. It ends the session.
     failure: Option<ClientError>,
 }
 
@@ -75,10 +76,10 @@ impl<K> Session<K> {
         }
         Ok(Self {
             lanes,
+            creates_topics: creates_topics && !client.is_read_only(),
             client,
             metadata: Metadata::default(),
             topics,
-            creates_topics,
             max_age,
             refresh: Refresh { is_urgent: true, ..Refresh::default() },
             any,
@@ -271,7 +272,8 @@ impl<K> Session<K> {
     fn report(&mut self, error: &ClientError) {
         if let ClientError::Authentication(_)
         | ClientError::OtherCluster(_)
-        | ClientError::WrongBroker(_) = error
+        | ClientError::WrongBroker(_)
+        | ClientError::ReadOnly(_) = error
         {
             self.failure = Some(error.clone());
         }

@@ -69,6 +69,7 @@ impl Control {
             api_timeout: TIMEOUT,
             security: Default::default(),
             local: None,
+            is_read_only: false,
         };
         let client = Client::new(settings, SystemClock::shared(), Box::new(|_| {}));
         let runtime = Builder::new_current_thread().enable_all().build()?;

@@ -56,6 +56,7 @@ impl LocalConnections {
             api_timeout: timeout,
             security: broker.security.node.clone(),
             local: Some(LocalBroker { address: own, connect }),
+            is_read_only: false,
         }
     }
 

@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode, Uri};
+use ottla_client::ClientError;
 use ottla_formats::units::duration_or_seconds;
 use ottla_network::{HttpClient, HttpError};
 use ottla_security::tls::ClientTls;
@@ -42,6 +43,9 @@ pub struct Connect {
     /// properties file. Defaults to `$OTTLA_COMMAND_CONFIG`, unless the URL is given.
     #[arg(long, global = true, value_name = "FILE")]
     command_config: Option<PathBuf>,
+    /// Use this named cluster: the client settings in ~/.config/ottla/clusters/NAME.properties.
+    #[arg(long = "cluster", global = true, value_name = "NAME")]
+    cluster: Option<String>,
     /// Give up after this time, such as 500ms or 2m. A bare number counts seconds.
     #[arg(long, global = true, value_name = "DURATION", default_value = "60s")]
     #[arg(value_parser = duration_or_seconds)]
@@ -78,6 +82,7 @@ pub struct Client {
     port: u16,
     tls: Option<Arc<ClientTls>>,
     authorization: Option<String>,
+    is_read_only: bool,
     pub timeout: Duration,
 }
 
@@ -107,9 +112,11 @@ impl Client {
             servers: connect.bootstrap_server.clone(),
             file: connect.command_config.clone(),
             http: connect.url.clone(),
+            cluster: connect.cluster.clone(),
             ..Arguments::default()
         };
         let target = arguments.target()?;
+        let is_read_only = target.is_read_only()?;
         // The Kafka client has a runtime of its own, which cannot run inside the caller's.
         let url = std::thread::scope(|scope| scope.spawn(|| target.http_url(timeout)).join());
         let url = url.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
@@ -132,7 +139,7 @@ impl Client {
             }
             None => variable(TOKEN_VARIABLE).map(|token| format!("Bearer {}", token.trim())),
         };
-        Ok(Self { host, port, tls, authorization, timeout })
+        Ok(Self { host, port, tls, authorization, is_read_only, timeout })
     }
 
     /// Sends a request for a path below `/faults/`; returns the response if it is a success.
@@ -152,6 +159,10 @@ impl Client {
         path: &str,
         body: Option<Value>,
     ) -> Result<Value, CallError> {
+        if self.is_read_only && method != Method::GET {
+            let reason = ClientError::ReadOnly("fault injection").to_string();
+            return Err(CallError::Refused(StatusCode::FORBIDDEN, reason));
+        }
         let address = format!("{}:{}", self.host, self.port);
         let mut head = Request::builder().method(method).uri(path);
         head = head.header(HOST, &address).header(CONTENT_TYPE, "application/json");

@@ -91,6 +91,8 @@ pub struct Fetcher {
     pub ends: Option<SortedMap<TopicPartition, i64>>,
     /// If set, a partition that cannot be fetched is moved here, and the others go on.
     pub failures: Option<Vec<(TopicPartition, ClientError)>>,
+    /// No new request asks for these partitions.
+    pub paused: SortedSet<TopicPartition>,
     /// Of one Fetch request.
     pub max_partitions: usize,
     pub needs_metadata: bool,
@@ -115,6 +117,7 @@ impl Fetcher {
             first_counts: None,
             ends: None,
             failures: None,
+            paused: SortedSet::new(),
             max_partitions: usize::MAX,
             needs_metadata: false,
             losses: Losses::new(),
@@ -164,6 +167,7 @@ impl Fetcher {
     pub fn remove(&mut self, name: &TopicPartition) {
         self.partitions.remove(name);
         self.out_of_range.remove(name);
+        self.paused.remove(name);
         if let Some(ends) = &mut self.ends {
             ends.remove(name);
         }
@@ -272,6 +276,9 @@ impl Fetcher {
             if let (Some(ends), State::At(position)) = (&self.ends, state)
                 && ends.get(name).is_none_or(|end| position.offset >= *end)
             {
+                continue;
+            }
+            if self.paused.contains(name) {
                 continue;
             }
             let Some(leader) = metadata.leader(&name.topic, name.partition) else {

@@ -106,6 +106,23 @@ impl RangeReader {
         self.consumer.fetcher.remove(name);
     }
 
+    /// Stops or resumes the fetching of a partition. A response that is on its way is still returned.
+    pub fn set_paused(&mut self, name: &TopicPartition, is_paused: bool) {
+        let paused = &mut self.consumer.fetcher.paused;
+        if is_paused && self.active.contains_key(name) {
+            paused.insert(name.clone());
+        } else {
+            paused.remove(name);
+        }
+    }
+
+    /// Returns true if [`Self::next`] may still return data of this partition.
+    pub fn is_reading(&self, name: &TopicPartition) -> bool {
+        self.active.contains_key(name)
+            || self.arrived.iter().any(|(other, _)| other == name)
+            || self.waiting.iter().any(|(other, _)| other == name)
+    }
+
     /// Returns the next data of any range, or `None` when all ranges have ended. The ranges fail if
     /// nothing arrives within the client's API timeout. That timeout restarts when a quota's delay ends.
     ///
@@ -178,7 +195,7 @@ impl RangeReader {
 
     fn send(&mut self) {
         let fetcher = &mut self.consumer.fetcher;
-        while self.active.len() < MAX_ACTIVE_PARTITIONS
+        while self.active.len() < MAX_ACTIVE_PARTITIONS + fetcher.paused.len()
             && let Some((name, range)) = self.waiting.pop_front()
         {
             debug_assert!(!fetcher.has(&name), "{name} has two ranges");

@@ -16,6 +16,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
+use ottla_protocol::apis::Api;
 use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_protocol::messages::init_producer_id_response::InitProducerIdResponse;
 use ottla_protocol::messages::produce_response::ProduceResponse;
@@ -32,7 +33,7 @@ use super::link::{Reply, decode};
 use super::partitioner::KeyHash;
 use super::session::Session;
 use super::transactions::Transaction;
-use super::{BACKOFF, Client, ClientError, check};
+use super::{BACKOFF, Client, ClientError, check, read_only};
 
 /// The newest version that identifies topics by name and does not begin transactions by itself.
 const PRODUCE: i16 = 11;
@@ -290,6 +291,9 @@ impl<T> Producer<T> {
             let waited = self.session.now().saturating_sub(start);
             if self.client().is_stopping() && waited >= STOP_GRACE {
                 return Err(ClientError::Stopped);
+            }
+            if self.client().is_read_only() && !self.session.metadata.errors.is_empty() {
+                return Err(ClientError::ReadOnly(read_only::change_of(Api::CreateTopics)));
             }
             if waited >= settings.max_block.max(BACKOFF) {
                 let (topic, millis) = (&self.topic, settings.max_block.as_millis());

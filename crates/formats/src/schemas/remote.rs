@@ -9,6 +9,7 @@ use futures_util::{StreamExt as _, stream};
 use http_body_util::Full;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, RETRY_AFTER};
 use hyper::{Request, Response, Uri};
+use ottla_client::ClientError;
 use ottla_network::{
     HttpError, HttpPool, HttpPoolError, HttpPoolSettings, HttpProxy, read_response,
 };
@@ -22,6 +23,7 @@ use super::login::{Login, basic_auth_header};
 use super::retries::{Attempt, Retries, retry_after};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+const FORBIDDEN: u16 = 403;
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
 /// Requests at a time, each on a connection of its own.
 const MAX_IN_FLIGHT: usize = 32;
@@ -42,6 +44,8 @@ pub struct RemoteRegistry {
     pool: HttpPool,
     /// It has the pool's connections, and runs only during calls.
     runtime: OnceLock<Runtime>,
+    /// If this is true, every call that could change the registry fails before it is sent.
+    pub is_read_only: bool,
 }
 
 impl Drop for RemoteRegistry {
@@ -126,6 +130,13 @@ impl Server {
     }
 }
 
+/// Returns true if a call cannot change the registry. Look-ups and compatibility tests use POST too.
+fn only_reads(method: &str, path: &str) -> bool {
+    let route = path.split('?').next().unwrap_or_default();
+    let is_look_up = route.strip_prefix("/subjects/").is_some_and(|rest| !rest.contains('/'));
+    method == "GET" || method == "POST" && (is_look_up || route.starts_with("/compatibility/"))
+}
+
 impl RemoteRegistry {
     /// Prepares the connections to a registry. `tls` is needed if one of the servers uses HTTPS.
     pub fn new(
@@ -146,6 +157,7 @@ impl RemoteRegistry {
                 max_idle_connections: MAX_IN_FLIGHT,
             }),
             runtime: OnceLock::new(),
+            is_read_only: false,
         }
     }
 
@@ -166,6 +178,12 @@ impl RemoteRegistry {
 
     /// Blocks until a server responds. `timeout` includes the retries. Redirects are not followed.
     pub fn send(&self, method: &str, path: &str, body: &[u8], timeout: Duration) -> RawResponse {
+        if self.is_read_only && !only_reads(method, path) {
+            // In the form of a registry's own refusal, callers do not take it for an outage.
+            let message = ClientError::ReadOnly("changing schemas").to_string();
+            let refusal = serde_json::json!({ "message": message });
+            return Ok((FORBIDDEN, refusal.to_string().into_bytes()));
+        }
         self.runtime()?.block_on(self.retry(Call { method, path, body }, timeout, timeout))
     }
 

@@ -1,5 +1,6 @@
 //! Knows the keys of Kafka's clients, and refuses those that only look like one. `[P]`
 
+use ottla_client::READ_ONLY_SETTING;
 use ottla_config::nearest::nearest;
 
 use super::property::{Property, Source};
@@ -7,6 +8,7 @@ use super::{ADDRESS_MAP, spring, unless_secret};
 use crate::target::{REGISTRY_SETTING, SERVERS_SETTING};
 use crate::{Failure, Properties};
 
+const OWN_PREFIX: &str = "ottla.";
 const REGISTRY_PREFIX: &str = "schema.registry.";
 
 /// Kafka Streams and Kafka Connect put these prefixes before the keys for one of their clients.
@@ -32,7 +34,7 @@ fn words(list: &'static str) -> impl Iterator<Item = &'static str> {
 }
 
 fn ordinary_keys() -> impl Iterator<Item = &'static str> {
-    words(include_str!("known_keys.txt")).chain([ADDRESS_MAP])
+    words(include_str!("known_keys.txt")).chain([ADDRESS_MAP, READ_ONLY_SETTING])
 }
 
 fn security_keys() -> impl Iterator<Item = &'static str> {
@@ -85,6 +87,18 @@ pub fn check_typed(typed: &Properties) -> Result<(), Failure> {
     let meant = meant_key(key).or_else(|| similar().map(str::to_owned));
     let advice = meant.map_or_else(String::new, |meant| format!(". Did you mean {meant}?"));
     Err(Failure::Usage(format!("-X: no Kafka client has the setting {}{advice}", shown(key))))
+}
+
+/// Fails if the key has Ottla's prefix, in any spelling, and is none of its client settings.
+pub fn check_own(key: &str) -> Result<(), Failure> {
+    let plain = normalized(key);
+    if !plain.starts_with(OWN_PREFIX) || is_known(key) {
+        return Ok(());
+    }
+    let own = ordinary_keys().chain(security_keys()).filter(|it| it.starts_with(OWN_PREFIX));
+    let advice =
+        nearest(&plain, own).map_or_else(String::new, |it| format!(". Did you mean {it}?"));
+    Err(Failure::Usage(format!("Ottla has no client setting {}{advice}", shown(key))))
 }
 
 /// Returns the error for a key after `-X` to which an option gives another value.
@@ -155,6 +169,9 @@ fn meant_key(key: &str) -> Option<String> {
     {
         return Some(SERVERS_SETTING.to_owned());
     }
+    if matches!(rest, "read.only" | "readonly") {
+        return Some(READ_ONLY_SETTING.to_owned());
+    }
     if let Some(meant) =
         rest.strip_prefix(REGISTRY_PREFIX).and_then(|it| nearest(it, security_keys()))
     {
@@ -162,10 +179,10 @@ fn meant_key(key: &str) -> Option<String> {
     }
     // A typo in a harmless key can also be near an important one.
     let meant = nearest(rest, ordinary_keys().chain(security_keys()))?;
-    let is_address =
-        SYNONYMS[0].contains(&meant) || [REGISTRY_SETTING, ADDRESS_MAP].contains(&meant);
+    let is_essential = SYNONYMS[0].contains(&meant)
+        || [REGISTRY_SETTING, ADDRESS_MAP, READ_ONLY_SETTING].contains(&meant);
     // The word `proxy` is too short to tell a typo from another word.
-    (is_address || is_about_security(meant) && meant != "proxy").then(|| meant.to_owned())
+    (is_essential || is_about_security(meant) && meant != "proxy").then(|| meant.to_owned())
 }
 
 #[cfg(test)]
@@ -197,6 +214,8 @@ mod tests {
             ("ssl.trustore.location", Some("ssl.truststore.location")),
             ("schema.registry.urls", Some(REGISTRY_SETTING)),
             ("schema.registry.ssl.ca.locaton", Some("schema.registry.ssl.ca.location")),
+            ("otla.read.only", Some(READ_ONLY_SETTING)),
+            ("readOnly", Some(READ_ONLY_SETTING)),
             ("lingr.ms", None),
             ("server.port", None),
             ("spring.datasource.password", None),

@@ -20,7 +20,7 @@ use std::time::Duration;
 use ottla_client::consumer::{Assignor, FetchSettings, GroupProtocol, GroupSettings, Reset};
 use ottla_client::producer::{MAX_IDEMPOTENT_IN_FLIGHT, Partitioner, ProducerSettings};
 use ottla_client::share_consumer::ShareSettings;
-use ottla_client::{Address, Client, ClientSettings};
+use ottla_client::{Address, Client, ClientSettings, READ_ONLY_SETTING};
 use ottla_config::group::duration_millis;
 use ottla_config::listeners::SecurityProtocol;
 use ottla_config::listeners::SecurityProtocol::{Plaintext, SaslPlaintext, SaslSsl, Ssl};
@@ -106,8 +106,13 @@ pub fn simple_name(class: &str) -> &str {
     class.rsplit('.').next().unwrap_or_default().java_trim()
 }
 
+fn says_read_only(properties: &BTreeMap<String, String>) -> bool {
+    properties.get(READ_ONLY_SETTING).and_then(|it| boolean(it.java_trim())) == Some(true)
+}
+
 impl ClientConfig {
-    /// Collects the settings. If a key is given more than once, the last value wins.
+    /// Collects the settings. If a key is given more than once, the last value wins, except that
+    /// nothing undoes `ottla.read.only=true`.
     pub fn new(given: &Properties) -> Self {
         let mut properties = BTreeMap::new();
         let mut sources = SortedMap::new();
@@ -116,7 +121,7 @@ impl ClientConfig {
         for property in given {
             if property.source == Source::Withheld {
                 withheld.push(property.clone());
-            } else {
+            } else if property.key != READ_ONLY_SETTING || !says_read_only(&properties) {
                 let Property { key, value, source } = property.clone();
                 let earlier = properties.insert(key.clone(), value);
                 let was_typed = sources.insert(key.clone(), source) == Some(Source::Typed);
@@ -255,6 +260,24 @@ impl ClientConfig {
         boolean(text)
             .map(Some)
             .ok_or_else(|| invalid(key, text, "String must be one of: true, false"))
+    }
+
+    /// Returns true if nothing may be changed. It fails for an unknown `ottla.*` setting, which may be
+    /// a misspelling of that protection.
+    pub fn is_read_only(&self) -> Result<bool, Failure> {
+        // `add-controller` takes the file of a node.
+        let is_of_node = self.properties.contains_key("process.roles");
+        let mut all = self.properties.keys();
+        all.try_for_each(|key| match is_of_node && ottla_config::ignored::is_known(key) {
+            true => Ok(()),
+            false => keys::check_own(key),
+        })?;
+        Ok(self.flag(READ_ONLY_SETTING)? == Some(true))
+    }
+
+    /// Makes these settings read-only, because other settings of the same command are.
+    pub fn make_read_only(&mut self) {
+        self.properties.insert(READ_ONLY_SETTING.to_owned(), true.to_string());
     }
 
     /// Reads `linger.ms`, which can have a fraction, as in librdkafka.
@@ -543,6 +566,7 @@ impl ClientConfig {
 
     /// Returns the settings of a client of the target's brokers.
     pub fn connection(&self, id: &str) -> Result<ClientSettings, Failure> {
+        let is_read_only = self.is_read_only()?;
         let (servers, controllers) = self.servers();
         let found = match servers.strip_prefix(zookeeper::PREFIX) {
             Some(address) => Some(zookeeper::find_brokers(address, self.security()?.0)?),
@@ -560,6 +584,7 @@ impl ClientConfig {
             api_timeout: self.millis("default.api.timeout.ms", Duration::from_secs(60))?,
             security,
             local: None,
+            is_read_only,
         })
     }
 

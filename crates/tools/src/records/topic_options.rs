@@ -37,6 +37,9 @@ pub struct ClusterOptions {
 
 #[derive(Debug, Args)]
 pub struct SettingOptions {
+    /// Use this named cluster: the client settings in ~/.config/ottla/clusters/NAME.properties.
+    #[arg(long = "cluster", value_name = "NAME", help_heading = "Connection")]
+    cluster_name: Option<String>,
     /// Read client settings from this properties file. Defaults to `$OTTLA_COMMAND_CONFIG`.
     #[arg(long, value_name = "FILE", help_heading = "Connection")]
     command_config: Option<PathBuf>,
@@ -81,6 +84,7 @@ impl SettingOptions {
         Arguments {
             servers: self.addresses.servers.clone(),
             registry: self.addresses.registry.clone(),
+            cluster: self.cluster_name.clone(),
             file: self.command_config.clone(),
             settings: self.command_property.clone(),
             ..Arguments::default()

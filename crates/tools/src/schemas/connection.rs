@@ -61,6 +61,7 @@ pub(super) fn registry_of_brokers(
 ) -> Result<RegistryClient<'static>, Failure> {
     let mut later = config.clone();
     // This reads and checks the settings as the later call will, apart from the server's address.
+    config.is_read_only()?;
     login(config)?;
     proxy(config)?;
     config.skip_registry_tls();
@@ -97,7 +98,9 @@ pub(super) fn remote_registry(
     {
         config.unusable.push("the setting proxy.host has no effect without proxy.port.".into());
     }
-    Ok(RemoteRegistry::new(servers, login, tls, proxy))
+    let mut registry = RemoteRegistry::new(servers, login, tls, proxy);
+    registry.is_read_only = config.is_read_only()?;
+    Ok(registry)
 }
 
 /// If a file names a registry, its credentials are for that registry alone. This removes them from

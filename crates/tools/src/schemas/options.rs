@@ -81,6 +81,9 @@ pub fn registry_of_target(
     client: &ClientConfig,
     own: &mut ClientConfig,
 ) -> Result<Registry, Failure> {
+    if client.is_read_only()? {
+        own.make_read_only();
+    }
     match client.text(REGISTRY_SETTING) {
         Some(urls) => Ok(Registry::remote(remote_registry(urls, own)?, TIMEOUT)),
         None => registry_of_brokers(client.clone(), own, UsualPort::AlsoInContainer, TIMEOUT),

@@ -1,8 +1,9 @@
 //! Decides which cluster a command reaches, and with which settings. `[P]`
 //!
 //! `Target::new` is the only place that weighs options, variables, files and defaults against each
-//! other. `process` reads its inputs, and `services` finds the addresses that the user has left open.
+//! other. `process` reads its inputs, `named` has the rules of named clusters, and `services` finds the addresses that the user has left open.
 
+pub(crate) mod named;
 mod process;
 pub(crate) mod services;
 #[cfg(test)]
@@ -68,6 +69,8 @@ pub struct Arguments {
     pub servers: Option<String>,
     /// This is the value of `--bootstrap-controller`.
     pub controllers: Option<String>,
+    /// This is the value of `--cluster`.
+    pub cluster: Option<String>,
     /// This is the value of `--command-config`.
     pub file: Option<PathBuf>,
     /// These are the values of `-X`, as `KEY=VALUE`.
@@ -91,6 +94,8 @@ struct Environment {
     runs: Vec<Run>,
     /// In a container whose broker does not listen on port 9092, this is where it does.
     container_broker: Option<String>,
+    /// This directory has the files of the named clusters.
+    clusters: Option<PathBuf>,
 }
 
 /// Returns the settings in a file, with config providers applied to its addresses.
@@ -157,6 +162,9 @@ impl Arguments {
 
 impl Target {
     fn new(arguments: &Arguments, env: &Environment, read: ReadFile<'_>) -> Result<Self, Failure> {
+        if let Some(name) = &arguments.cluster {
+            return named::target(name, arguments, env, read);
+        }
         let read = |path: &Path, source| read(path, source, arguments.spelling());
         let typed = arguments.typed()?;
         let named_file = arguments.file.as_deref().map(|path| read(path, Source::NamedFile));

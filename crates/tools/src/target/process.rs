@@ -1,8 +1,8 @@
 //! Reads what a target depends on: the variables of this process, and the files that they name.
 
 use std::collections::BTreeMap;
-use std::env::var_os;
-use std::path::Path;
+use std::env::{home_dir, var_os};
+use std::path::{Path, PathBuf};
 
 use ottla_config::Sources;
 use ottla_config::flags::Flags;
@@ -30,6 +30,7 @@ impl Arguments {
             http: variable(HTTP_VARIABLE),
             runs: enclosing_run::runs(),
             container_broker: self.servers.is_none().then(container_broker).flatten(),
+            clusters: clusters_directory(),
         };
         Target::new(self, &env, &read_file)
     }
@@ -38,6 +39,12 @@ impl Arguments {
     pub(crate) fn properties(&self) -> Result<Properties, Failure> {
         Ok(self.target()?.into_properties())
     }
+}
+
+fn clusters_directory() -> Option<PathBuf> {
+    // The XDG specification says to ignore a relative path.
+    let named = var_os("XDG_CONFIG_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
+    Some(named.or_else(|| Some(home_dir()?.join(".config")))?.join("ottla").join("clusters"))
 }
 
 fn read_file(path: &Path, source: Source, spelling: Spelling) -> Result<Properties, Failure> {

@@ -53,6 +53,11 @@ impl Target {
         self.config(overrides).security()
     }
 
+    /// Returns true if the settings forbid changes.
+    pub fn is_read_only(&self) -> Result<bool, Failure> {
+        self.config(&[]).is_read_only()
+    }
+
     fn config(&self, overrides: &[(&str, &str)]) -> ClientConfig {
         let overrides = overrides.iter().map(|(key, value)| Property::new(*key, *value));
         let all = self.settings.iter().chain([&self.brokers]).cloned().chain(overrides);

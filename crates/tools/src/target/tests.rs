@@ -18,7 +18,7 @@ const FILES: [(&str, &str); 11] = [
 ];
 
 fn read(path: &Path, source: Source, spelling: Spelling) -> Result<Properties, Failure> {
-    let file = FILES.iter().find(|(name, _)| Path::new(name) == path);
+    let file = FILES.iter().find(|(name, _)| path.file_stem().is_some_and(|it| it == *name));
     let (_, text) = file.ok_or_else(|| Failure::message("no such file"))?;
     Ok(crate::parse_properties(text, source, spelling))
 }
@@ -37,6 +37,7 @@ fn inputs(line: &str) -> (Arguments, Environment) {
             "-X" => arguments.settings.extend(text),
             "--controller" => arguments.controllers = text,
             "--file" => arguments.file = Some(value.into()),
+            "--cluster" => (arguments.cluster, env.clusters) = (text, Some("clusters".into())),
             "--map" => arguments.map_address.extend(text),
             "--registry" => arguments.registry = text,
             "--url" => arguments.http = text,
@@ -181,4 +182,29 @@ fn input_that_would_be_ignored_is_refused() {
     }
     assert!(outcome("$servers=").is_err());
     check(&[("kafka -b=a:1 --file=typo -X=lingr.ms=1", "a:1 bootstrap.server lingr.ms")]);
+}
+
+#[test]
+fn a_named_cluster_takes_its_addresses_and_credentials_only_from_its_file() {
+    let variables = "$servers=a:1 $file=login $registry=http://r $url=http://u";
+    check(&[
+        (&format!("--cluster=team {variables}"), "team:1,team:2 http://team sasl.password"),
+        (&format!("--cluster=local {variables} run"), "127.0.0.1:1 sasl.password"),
+        ("--cluster=open -X=linger.ms=1", "open:9092 http://open client.id linger.ms"),
+    ]);
+    for (line, reason) in [
+        ("--cluster=team -b=a:1", "-b cannot be used"),
+        ("--cluster=team --file=open", "--command-config cannot be used"),
+        ("--cluster=team --registry=http://r", "--schema-registry cannot be used"),
+        ("--cluster=team -X=bootstrap.servers=a:1", "-X bootstrap.servers cannot be used"),
+        ("--cluster=team -X=sasl.password=p", "-X sasl.password cannot be used"),
+        ("--cluster=login $servers=a:1", "has no bootstrap.servers"),
+        ("--cluster=typo", "Write bootstrap.servers instead"),
+        ("--cluster=missing", "Cannot use the cluster missing"),
+        ("--cluster=../team", "the name of a cluster"),
+        ("--cluster=", "the name of a cluster"),
+    ] {
+        let error = outcome(line).unwrap_err().to_string();
+        assert!(error.contains(reason), "{line}: {error}");
+    }
 }
