@@ -6,6 +6,7 @@
 
 mod by_id;
 pub mod client;
+mod copier;
 mod decoder;
 pub mod encoder;
 mod encoding;
@@ -23,6 +24,7 @@ pub mod wire;
 
 pub use self::by_id::{SchemasById, UNLISTED_SUBJECT_PREFIX};
 pub use self::client::{RegistryClient, RegistryError, SchemaVersion};
+pub use self::copier::Copier;
 pub use self::decoder::{Decoded, Decoder};
 pub use self::encoder::Encoder;
 pub(crate) use self::encoder::OUTERMOST;

@@ -8,11 +8,10 @@
 use ottla_client::Client;
 use ottla_formats::origin::{find, has_record, logs_with_records, schema_ids};
 use ottla_formats::reader::JsonRecord;
-use ottla_formats::schemas::Part;
+use ottla_formats::schemas::{Copier, Part};
 
 use super::allowed::Allow;
 use super::topic_options::{ClusterName, look_up};
-use crate::schemas::copier::Copier;
 use crate::schemas::options::TargetRegistry;
 use crate::{Console, Failure};
 

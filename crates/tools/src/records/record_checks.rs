@@ -6,7 +6,7 @@ use ottla_client::partitioner::KeyHash;
 use ottla_client::producer::{NewRecord, Partitioner, Producer};
 use ottla_formats::placement::Placement;
 use ottla_formats::reader::{DECODING_DOUBTS, JsonRecord, LIKELY_SECONDS, REVERSED};
-use ottla_formats::schemas::{Encoding, Part, RegistryError, SchemaId};
+use ottla_formats::schemas::{Copier, Encoding, Part, RegistryError, SchemaId};
 use ottla_types::SortedSet;
 
 use super::allowed::Allow;
@@ -14,7 +14,6 @@ use super::copy_source::origin_count;
 use super::copy_target::CopyTarget;
 use super::produce::RecordOptions;
 use super::stray_keys::StrayKeys;
-use crate::schemas::copier::Copier;
 
 /// The error is the reason for the refusal, with the way out.
 type Verdict = Result<(), String>;

@@ -11,7 +11,7 @@ use ottla_formats::placement::Placement;
 use ottla_formats::reader::{
     Item, JsonRecord, Layout, OrderCheck, Place, ReadError, Unit, container_schema,
 };
-use ottla_formats::schemas::{Encoding, Part};
+use ottla_formats::schemas::{Copier, Encoding, Part};
 use ottla_schemas::Schema;
 use ottla_types::{Timestamp, text_file};
 use serde::Deserialize;
@@ -26,7 +26,6 @@ use super::lines::cut;
 use super::produce::RecordOptions;
 use super::record_checks::{RecordChecks, other_hash};
 use super::stray_keys::StrayKeys;
-use crate::schemas::copier::Copier;
 use crate::{Console, Failure};
 
 const CONTAINER_CHOICES: &str = "the input is an Avro container, so say how its records are to be \

@@ -4,7 +4,6 @@
 
 pub mod command;
 pub mod connection;
-pub mod copier;
 mod deletion;
 pub mod given_schema;
 mod login;

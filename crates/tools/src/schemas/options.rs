@@ -6,11 +6,12 @@ use std::time::Duration;
 use clap::Args;
 use ottla_client::Client;
 use ottla_formats::escape::visible;
-use ottla_formats::schemas::{Encoder, Loader, Part, RegistryClient, RegistryError, SchemaFile};
+use ottla_formats::schemas::{
+    Copier, Encoder, Loader, Part, RegistryClient, RegistryError, SchemaFile,
+};
 use ottla_schemas::Format;
 
 use super::connection::{registry_from_file, registry_of_brokers, remote_registry};
-use super::copier::Copier;
 use crate::client_config::ClientConfig;
 use crate::target::REGISTRY_SETTING;
 use crate::target::services::{self, UsualPort};

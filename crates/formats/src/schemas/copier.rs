@@ -3,21 +3,23 @@
 use std::borrow::Cow;
 
 use ottla_client::producer::NewRecord;
-use ottla_formats::escape::visible;
-use ottla_formats::schemas::client::{context_of, invalid, segment};
-use ottla_formats::schemas::{Part, RegistryError, SchemaId, SchemaVersion};
 use ottla_schemas::limits::MAX_DEPTH;
 use ottla_types::SortedMap;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::options::Registry;
+use super::client::{context_of, invalid, segment};
+use super::{Part, RegistryClient, RegistryError, SchemaId, SchemaVersion};
+use crate::escape::visible;
 
 /// Of one copy; references and other versions of their subjects count.
 const MAX_SCHEMAS: usize = 10_000;
 
 type Result<T, E = RegistryError> = std::result::Result<T, E>;
 
+type Registry = RegistryClient<'static>;
+
+/// A `Copier` brings the schemas of records from one registry to another.
 pub struct Copier {
     source: Registry,
     target: Registry,
