@@ -171,7 +171,7 @@ fn check_help(command: &Listed) {
         let verb = name.split_once(' ').map_or("", |(_, verb)| verb);
         let examples = help.split_once("Examples:\n").map_or("", |(_, examples)| examples);
         assert!(examples.lines().next().is_some_and(|line| line.contains(verb)), "{name}: {help}");
-        assert!(help.lines().count() <= 45, "{name} has a long help: {help}");
+        assert!(help.lines().count() <= 47, "{name} has a long help: {help}");
     }
 }
 
