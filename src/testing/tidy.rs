@@ -433,9 +433,10 @@ fn the_tests_of_known_failures_exist() {
 #[test]
 fn the_keys_without_effect_are_those_that_no_code_reads() {
     // These validate, describe or send settings, which is no effect.
-    const NOT_READERS: [&str; 11] = [
+    const NOT_READERS: [&str; 12] = [
         "crates/tools",
         "crates/formats",
+        "crates/operations",
         "crates/config/src/keys.rs",
         "crates/config/src/checks.rs",
         "crates/config/src/ignored.rs",

@@ -31,7 +31,9 @@ mod input;
 mod lost_transactions;
 mod matches;
 mod named_clusters;
+mod produce_keys;
 mod produce_refusals;
+mod produce_schemas;
 mod records;
 mod registry;
 #[cfg(unix)]

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use ottla::TestBroker;
 use ottla::faults::{Effect, Rule};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::schemas::{AVRO, PROTOBUF, Registry, ZOE};
 use crate::tools::{Finished, Tools, finish, ottla};
@@ -13,30 +13,12 @@ use crate::tools::{Finished, Tools, finish, ottla};
 const NOTHING: &str = "Nothing was written.";
 
 #[track_caller]
-fn refuses(done: &Finished, way_out: &str) {
+pub fn refuses(done: &Finished, way_out: &str) {
     done.fails(1, way_out);
     done.fails(1, NOTHING);
 }
 
-/// Returns lines for `-K :` with this many different keys.
-fn keyed(count: usize) -> String {
-    (0..count).map(|number| format!("user-{number}:v\n")).collect()
-}
-
-/// Returns each key of the topic with its partition, sorted and without repetitions.
-fn placement(tools: &Tools, topic: &str) -> Vec<String> {
-    let printed = tools.out(&format!(r"consume {topic} -e -f %k=%p\n"));
-    let mut all = Vec::from_iter(printed.lines().map(str::to_owned));
-    all.sort_unstable();
-    all.dedup();
-    all
-}
-
-fn partition_count(tools: &Tools, topic: &str) -> Value {
-    tools.json(&format!("topics describe {topic}"))[0]["partition_count"].clone()
-}
-
-fn run_on(broker: &TestBroker, line: &str, input: &str) -> Finished {
+pub fn run_on(broker: &TestBroker, line: &str, input: &str) -> Finished {
     finish(&mut ottla(&format!("{line} -b {}", broker.bootstrap_servers())), input)
 }
 
@@ -82,51 +64,6 @@ fn a_missing_file_or_partition_is_noticed_before_the_topic_is_created() {
 }
 
 #[test]
-fn a_copy_does_not_split_keys() {
-    let [source, target] = [Tools::start(&[]), Tools::start(&["num.partitions=3"])];
-    for (topic, count) in [("two", 2), ("six", 6)] {
-        for tools in [&source, &target] {
-            tools.out(&format!("topics create {topic} --partitions {count}"));
-        }
-        source.run(&format!("produce {topic} -K :"), &keyed(24)).ok();
-    }
-    let two = source.out("consume two -e --json");
-    for topic in ["six", "new"] {
-        refuses(&target.run(&format!("produce {topic} --json"), &two), "placed for 2");
-    }
-    assert_eq!(target.out("topics list"), "six\ntwo\n");
-    refuses(&target.run("produce two --json --key same", &two), "replaced by --key");
-    target.run("produce two --json", &two).ok();
-    target.run("produce six --json --repartition", &two).ok();
-    for topic in ["two", "six"] {
-        assert_eq!(placement(&target, topic), placement(&source, topic));
-    }
-    target.run("produce six --json --allow split-keys", &two).ok();
-    // A new topic gets the partitions of the source, although the input lacks the last two.
-    target.run("produce part --json", &source.out("consume six -e --json -p 0,1,2,3")).ok();
-    assert_eq!(partition_count(&target, "part"), 6);
-}
-
-#[test]
-fn a_copy_keeps_the_partitions_that_no_hash_has_chosen() {
-    let [source, target] = [Tools::with_topic(), Tools::with_topic()];
-    let line =
-        |n: i32| json!({"key": format!("k{n}"), "value": "v", "partition": n % 3}).to_string();
-    source.run("produce t --json --documents", &String::from_iter((0..30).map(line))).ok();
-    target.run("produce t --json", &source.out("consume t -e --json")).ok();
-    assert_eq!(placement(&target, "t"), placement(&source, "t"));
-    // Within one cluster, the source's number of partitions is known.
-    source.run("produce part --json", &source.out("consume t -e --json -p 0")).ok();
-    source.out("topics create same --partitions 3");
-    source.run("produce same --json", &source.out("consume t -e --json -p 1")).ok();
-    source.out("topics create more --partitions 4");
-    refuses(&source.run("produce more --json", &source.out("consume t -e --json")), "split-keys");
-    source.run("produce keyless", "v").ok();
-    let done = source.run("produce more --json", &source.out("consume keyless -e --json"));
-    assert!(done.code == Some(0) && done.err.contains("has kept its partition"), "{done:?}");
-}
-
-#[test]
 fn topics_are_merged_only_on_request() {
     let tools = Tools::start(&[]);
     tools.run("produce a", "1").ok();
@@ -162,93 +99,11 @@ fn schema_ids_of_another_cluster_are_not_kept() {
 }
 
 #[test]
-fn a_copy_does_not_mix_two_hashes() {
-    let tools = Tools::start(&[]);
-    for name in ["murmur2", "consistent"] {
-        tools.out(&format!("topics create {name} --partitions 6"));
-        tools.run(&format!("produce {name} -K : -X partitioner={name}"), &keyed(24)).ok();
-    }
-    for (from, to) in [("murmur2", "consistent"), ("consistent", "murmur2")] {
-        let copy = tools.out(&format!("consume {from} -e --json"));
-        refuses(&tools.run(&format!("produce {to} --json"), &copy), "--repartition");
-        tools.run(&format!("produce {from} --json --allow duplicates"), &copy).ok();
-        tools.run(&format!("produce {to} --json --repartition -X partitioner={to}"), &copy).ok();
-        assert_eq!(placement(&tools, to).len(), 24);
-    }
-}
-
-#[test]
-fn plain_json_is_compared_with_the_brokers_own_registry() {
-    let registry = Registry::start();
-    registry.run("schemas register t-value - -t avro", AVRO).ok();
-    refuses(&registry.tools.run("produce t", ZOE), "--subject t-value");
-    registry.tools.run("produce t --raw value", ZOE).ok();
-    registry.tools.run("produce u", ZOE).ok();
-}
-
-#[test]
 fn a_message_is_assumed_only_if_the_record_fits_no_other() {
     let registry = Registry::start();
     registry.run("schemas register s - -t protobuf", PROTOBUF).ok();
     refuses(&registry.run("produce t -s s", "{}"), "fits both P and Q");
     assert_eq!(registry.run("produce t -s s", ZOE).err, "Created topic t.\n");
-}
-
-#[test]
-fn keys_are_hashed_as_the_topics_other_producers_do() {
-    let tools = Tools::start(&[]);
-    // These partitions are those that librdkafka chooses.
-    for (name, expected) in
-        [("consistent", "2240333300"), ("fnv1a", "1032325454"), ("murmur2", "1225145235")]
-    {
-        tools.out(&format!("topics create {name} --partitions 6"));
-        tools.run(&format!("produce {name} -K : -X partitioner={name}"), &keyed(10)).ok();
-        let partitions = placement(&tools, name).into_iter().map(|mut it| it.pop().unwrap());
-        assert_eq!(String::from_iter(partitions), expected);
-    }
-    let tombstones =
-        String::from_iter((0..10).map(|number| {
-            format!("{}\n", json!({"key": format!("user-{number}"), "value": null}))
-        }));
-    for name in ["consistent", "fnv1a"] {
-        let way_out = format!("-X partitioner={name}_random");
-        refuses(&tools.run(&format!("produce {name} --json"), &tombstones), &way_out);
-        tools.run(&format!("produce {name} --json {way_out}"), &tombstones).ok();
-        assert_eq!(placement(&tools, name).len(), 10);
-    }
-    tools.run("produce murmur2 --json", &tombstones).ok();
-    let copy = tools.out("consume consistent -e --json");
-    tools.out("topics create few --partitions 3");
-    refuses(&tools.run("produce few --json --repartition", &copy), "-X partitioner=consistent");
-    // Neither few keys nor mixed evidence contradict Java's hash for a new key.
-    tools.run("produce few -K : -X partitioner=consistent", &keyed(4)).ok();
-    tools.run("produce consistent -K : -X partitioner=murmur2_random", &keyed(10)).ok();
-    for topic in ["few", "consistent"] {
-        tools.run(&format!("produce {topic} -k new"), "v").ok();
-        refuses(&tools.run(&format!("produce {topic} --json"), &tombstones), "--partition");
-    }
-}
-
-#[test]
-fn a_key_does_not_miss_the_partition_in_which_it_was_seen() {
-    let tools = Tools::start(&[]);
-    tools.out("topics create t --partitions 4 -c cleanup.policy=compact");
-    tools.run("produce t -K : -X partitioner=consistent", "a:v\nb:v\nc:v\nd:v\ne:v\nf:v\n").ok();
-    let before = placement(&tools, "t");
-    let way_out = "-X partitioner=consistent_random";
-    for flags in ["-k a --tombstone", "--tombstone", "-k a"] {
-        tools.run(&format!("produce t {flags}"), "a\n").fails(1, way_out);
-        tools.run(&format!("produce t {flags} {way_out}"), "a\n").ok();
-    }
-    assert_eq!(placement(&tools, "t"), before);
-
-    // New partitions move keys on purpose, but a tombstone would leave the old value.
-    tools.out("topics create grown --partitions 1");
-    tools.run("produce grown -K :", &keyed(4)).ok();
-    tools.out("topics alter grown --partitions 6");
-    tools.run("produce grown -K :", &keyed(4)).ok();
-    tools.run("produce grown -k user-0 --tombstone", "").fails(1, "--partition 0");
-    tools.run("produce grown -k user-0 --tombstone --partition 0", "").ok();
 }
 
 #[test]
@@ -267,19 +122,6 @@ fn a_registry_that_is_announced_but_out_of_reach_is_not_passed_over() {
     let line = format!("produce t -b 127.1:{}", registry.tools.0.address.port());
     refuses(&finish(&mut ottla(&line), "v"), "--raw key,value");
     finish(&mut ottla(&format!("{line} --raw key,value")), "v").ok();
-}
-
-#[test]
-fn keys_are_hashed_as_in_java_if_the_topic_cannot_be_read() {
-    let broker = TestBroker::builder().start().unwrap();
-    run_on(&broker, "topics create t --partitions 6", "").ok();
-    run_on(&broker, "produce t -K : -X partitioner=consistent", &keyed(20)).ok();
-    refuses(&run_on(&broker, "produce t -k a", "v"), "-X partitioner=");
-    let denied = Effect::error("TOPIC_AUTHORIZATION_FAILED");
-    broker.faults().add_rule(Rule::new("Fetch", denied)).unwrap();
-    // Rules skip the reads of the command's own client id.
-    refuses(&run_on(&broker, "produce t -k a", "v"), "-X partitioner=");
-    run_on(&broker, "produce t -k a -X client.id=denied", "v").ok();
 }
 
 #[test]
@@ -339,7 +181,9 @@ fn arguments_that_would_be_ignored_are_usage_errors() {
         ("-z gzip -X compression.type=zstd", "--compression"),
         ("-p 0 -X partitioner=fnv1a", "--partition"),
         ("--key-subject s", "--key-separator"),
-        ("-s s --message P", "--message"),
+        ("-s s --message Q", "--message"),
+        ("--key-type long", "--key-separator"),
+        ("-k 1 --key-type long --key-subject s", "--key-type"),
         ("-s s --raw value", "--raw value"),
         ("--allow merge", "--json"),
         ("-X partitioner=crc", "consistent_random"),

@@ -67,18 +67,12 @@ fn a_value_can_be_any_json() {
 }
 
 #[test]
-fn a_copy_has_its_partitions_or_writes_nothing() {
+fn a_new_topic_gets_the_partitions_of_its_records() {
     let tools = Tools::with_topic();
     tools.run("produce t -K :", &String::from_iter((0..101).map(|n| format!("{n}:v\n")))).ok();
     let lines = tools.out("consume t -e --json");
     tools.run("produce new --json", &lines).ok();
     assert_eq!(records(&tools, "new"), records(&tools, "t"));
-    tools.out("topics create small --partitions 2");
-    tools.run("produce small --json", &lines).fails(1, "Nothing was written.");
-    let mut piped = tools.command("produce small --json").stdin(Stdio::piped()).spawn().unwrap();
-    piped.stdin.take().unwrap().write_all(lines.as_bytes()).unwrap();
-    assert_eq!(piped.wait().unwrap().code(), Some(1));
-    assert_eq!(tools.out("consume small -e"), "");
     tools.run("produce typo --json", r#"{"value":"","partition":1000}"#).fails(1, "no partition");
     // A partition that appears when others have been written.
     let mut producer = tools.command("produce late --json").stdin(Stdio::piped()).spawn().unwrap();
@@ -157,7 +151,7 @@ fn each_document_is_a_record() {
     tools.run("produce c --documents", "{}\n{\n").fails(1, "Document 2: it is not JSON");
     let large = format!("[{:300}] 2", 1);
     tools.run("produce c --documents -X max.request.size=200", &large).fails(1, "document 1");
-    assert_eq!(tools.out("consume c -e"), "{}\n2\n");
+    assert_eq!(tools.out("consume c -e"), "2\n");
 }
 
 #[test]
@@ -181,10 +175,10 @@ fn each_file_is_a_record() {
 }
 
 #[test]
-fn plain_values_for_a_topic_with_a_subject_are_refused() {
+fn options_decide_about_the_encoding_in_a_mixed_topic() {
     let registry = Registry::start();
     registry.run("schemas register t-value - -t avro", AVRO).ok();
-    registry.run("produce t", ZOE).fails(1, "--subject t-value");
+    registry.run("produce t", "{}").fails(1, "--raw value");
     assert_eq!(registry.out("topics list"), "_schemas\n");
     registry.run("produce t --raw value", ZOE).ok();
     for (line, input) in [
@@ -355,7 +349,6 @@ fn a_copy_has_the_schemas_and_ids_of_the_target() {
             r#"{"key":"plain","value":null,"timestamp":5}"#,
         )
         .ok();
-    copy(&source, "t", &target, "u").fails(1, "--allow split-keys");
     assert_eq!(copy(&source, "t", &target, "u --allow split-keys").err, "");
     let decoded =
         |of: &Registry, topic| parsed(&of.out(&format!("consume {topic} -e -d --json --partial")));
@@ -365,7 +358,14 @@ fn a_copy_has_the_schemas_and_ids_of_the_target() {
     assert_eq!((&latest["version"], &latest["schema"]), (&json!(2), &json!(ranked)));
     assert_eq!(latest["references"][0]["version"], 3);
     assert_eq!(target.out("schemas show u-key"), "\"long\"\n");
-    copy(&source, "t", &target, "small").fails(1, "no partition 1");
+    copy(&source, "t", &target, "small --allow split-keys").fails(1, "no partition 1");
+    // Keys with new ids have other hashes, so they go where the target's producers put them.
+    target.out("topics create v --partitions 2 --config retention.ms=-1");
+    let address = &target.tools.0.address;
+    copy(&source, "t", &target, &format!("v -b {address}")).ok();
+    target.run("produce v -K = --key-subject v-key -X partitioner=java", &line).ok();
+    let partitions = target.out("consume v -e -d --partial -k 7 -f %p");
+    assert!(["000", "111"].contains(&partitions.as_str()), "{partitions}");
 }
 
 #[test]
@@ -440,7 +440,7 @@ fn a_copy_names_what_it_cannot_keep() {
     copy("taken --raw key").fails(1, "compatibility level in the target");
     assert!(!target.out("topics list").contains("taken"));
     target.out("topics create late --config message.timestamp.type=LogAppendTime");
-    copy("late --raw key").fails(1, "replaces timestamps");
-    copy("late --raw key --allow new-timestamps").ok();
+    let done = copy("late --raw key");
+    assert!(done.code == Some(0) && done.err.contains("get the current time"), "{done:?}");
     copy("late --schemas-from-config /missing").fails(1, "/missing");
 }

@@ -146,6 +146,7 @@ fn each_format_has_the_bytes_of_its_serializer_and_is_decoded_only_on_request() 
         let produce = format!("produce {format} --schema-registry {}", registry.url);
         let input = format!("{ZOE}\n{{\"name\":[]}}\n{ZOE}");
         registry.run(&produce, &input).fails(1, "Line 3: the value does not fit");
+        registry.run(&produce, &format!("{ZOE}\n")).ok();
         assert_eq!(registry.out(&format!("consume {format} -e")), bytes);
         assert_eq!(registry.out(&format!("consume {format} -e --decode")), ZOE);
     }

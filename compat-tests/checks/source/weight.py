@@ -19,8 +19,8 @@ BUDGETS = {
     "kinds of BTreeMap and BTreeSet": 9,
     "copies of sorting": 33,
     # One of them is ottla-formats, which lets the web UI and the feature `seed` build without the commands and clap.
-    # Another is ottla-crash-test.
-    "crates to compile": 244,
+    # Others are ottla-crash-test and ottla-operations.
+    "crates to compile": 245,
 }
 
 

@@ -34,6 +34,20 @@ impl KeyHash {
         }
     }
 
+    /// Returns the partition of a key in a topic with `count` partitions.
+    pub fn partition(self, key: &[u8], count: i32) -> i32 {
+        self.of(key).checked_rem(count.unsigned_abs()).unwrap_or(0).cast_signed()
+    }
+
+    /// Returns the name of the client library that uses this hash by default.
+    pub fn client(self) -> &'static str {
+        match self {
+            Self::Murmur2 => "Java",
+            Self::Crc32 => "librdkafka",
+            Self::Fnv1a => "Sarama",
+        }
+    }
+
     /// Returns the name of librdkafka's partitioner that uses this hash for all keys.
     pub fn name(self) -> &'static str {
         match self {

@@ -56,6 +56,15 @@ pub fn append_decoded(
     out.extend_from_slice(b"}\n");
 }
 
+/// Adds a field about the key or the value, such as `value_type`, to the line with which `out` ends.
+pub fn add_field(part: Part, name: &str, text: &str, out: &mut Vec<u8>) {
+    debug_assert!(out.ends_with(b"}\n"));
+    out.truncate(out.len().saturating_sub(2));
+    let _ = write!(out, r#","{}_{name}":"#, part.name());
+    append_json_string(text, out);
+    out.extend_from_slice(b"}\n");
+}
+
 fn append_part(
     prefix: &str,
     bytes: Option<&[u8]>,

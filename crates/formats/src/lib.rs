@@ -9,7 +9,8 @@
 //! | choose records by key, header or JSON field | [`filter`] |
 //! | read a file of records: lines, JSON documents or an Avro container | [`reader`] |
 //! | write records as lines of JSON, as `ottla consume --json` does | [`json_lines`] |
-//! | check that copied records suit their new topic | [`placement`], [`timestamps`], [`origin`] |
+//! | choose the partition, the key's bytes and the timestamp of a record that is written | [`placement`], [`key_type`], [`timestamps`] |
+//! | find out where a copied record comes from | [`origin`], [`dead_letters`] |
 //! | read the seed folder that `ottla export` writes | [`folder`] |
 //! | plan the steps that bring a cluster up to a seed folder | [`apply`] |
 //! | read and write a CSV file of committed offsets | [`offsets_file`] |
@@ -21,11 +22,13 @@
 //! and `ottla_schemas` has the schema languages themselves.
 
 pub mod apply;
+pub mod dead_letters;
 pub mod escape;
 pub mod filter;
 pub mod folder;
 pub mod internal_records;
 pub mod json_lines;
+pub mod key_type;
 pub mod offsets_file;
 pub mod origin;
 pub mod placement;

@@ -14,6 +14,7 @@ mod notation;
 mod path;
 pub mod project;
 mod protobuf;
+mod record_types;
 mod sample_text;
 #[cfg(test)]
 mod tests;

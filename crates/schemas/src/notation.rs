@@ -43,8 +43,6 @@ pub struct Doubt {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DoubtKind {
-    /// Text was taken for the digits of a decimal, although Avro's own JSON has its bytes there.
-    DecimalAsDigits,
     /// Text was taken for the bytes of a decimal, but the schema has no room for that number.
     DecimalAsBytes,
     InvalidUuid,
@@ -53,10 +51,6 @@ pub enum DoubtKind {
 impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let problem = match self.kind {
-            DoubtKind::DecimalAsDigits => {
-                "is read as the digits of a decimal. In Avro's own JSON it would be the bytes of \
-                 another number: for that, use --avro-json"
-            }
             DoubtKind::DecimalAsBytes => {
                 "is read as the bytes of a decimal, which then does not fit its precision. If it \
                  is a number, leave out the quotes"

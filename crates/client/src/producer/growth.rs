@@ -18,7 +18,7 @@ const MAX_BATCH_BYTES: usize = 896 << 10;
 /// This is the resource type of a topic in DescribeConfigs.
 const TOPIC_RESOURCE: i8 = 2;
 /// Brokers reject a batch that is larger than either of these topic configs.
-const LIMIT_CONFIGS: [&str; 2] = ["max.message.bytes", "segment.bytes"];
+pub const LIMIT_CONFIGS: [&str; 2] = ["max.message.bytes", "segment.bytes"];
 
 /// `BatchGrowth` tracks the producer's decision on whether its batches may exceed `batch.size`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,12 +31,12 @@ pub enum BatchGrowth {
     Decided,
 }
 
-/// Builds the request for the topic configs that limit the size of a batch.
-pub fn limits_request(topic: &str) -> DescribeConfigsRequest {
+/// Builds the request for these configs of a topic, or for all.
+pub fn configs_request(topic: &str, names: Option<&[&str]>) -> DescribeConfigsRequest {
     let resource = DescribeConfigsResource {
         resource_type: TOPIC_RESOURCE,
         resource_name: topic.into(),
-        configuration_keys: Some(LIMIT_CONFIGS.map(Into::into).into()),
+        configuration_keys: names.map(|names| names.iter().map(|name| (*name).into()).collect()),
         ..Default::default()
     };
     DescribeConfigsRequest { resources: vec![resource], ..Default::default() }

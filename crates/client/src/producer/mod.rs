@@ -7,10 +7,10 @@
 mod batch;
 mod growth;
 mod queue;
-mod recent_keys;
 mod sender;
 #[cfg(test)]
 mod tests;
+mod topic_sample;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,8 +24,9 @@ use ottla_records::compression::Compression;
 use ottla_system::sys::random::Random;
 use ottla_types::{ProducerEpoch, ProducerId, SortedMap, SortedSet, Timestamp};
 
-pub use self::batch::{Batch, Sequence};
+pub use self::batch::{Batch, Sequence, max_size};
 use self::growth::BatchGrowth;
+pub use self::growth::configs_request;
 pub use self::sender::too_large;
 use self::sender::{InFlight, Sender};
 use super::lanes::{Call, Lane, Waker};
@@ -75,13 +76,14 @@ pub enum Partitioner {
 }
 
 impl Partitioner {
-    /// Returns the partitioner that has this name in librdkafka.
+    /// Returns the partitioner that has this name in librdkafka, or the default of a client with this name.
     pub fn named(name: &str) -> Option<Self> {
         let hash = |name: &str| KeyHash::ALL.into_iter().find(|hash| hash.name() == name);
+        let of_client = KeyHash::ALL.into_iter().find(|it| it.client().eq_ignore_ascii_case(name));
         match name.strip_suffix("_random") {
             Some(name) => hash(name).map(Self::Hashed),
             None if name == "random" => Some(Self::IgnoreKeys),
-            None => hash(name).map(Self::AlwaysHashed),
+            None => of_client.map(Self::Hashed).or_else(|| hash(name).map(Self::AlwaysHashed)),
         }
     }
 
@@ -185,7 +187,7 @@ enum Key {
     Limits,
     ProducerId,
     Produce(InFlight),
-    /// A request of [`Producer::recent_keys`], with its position among them.
+    /// A request of [`Producer::recent_records`] or [`Producer::topic_configs`], with its position among them.
     Sample(usize),
 }
 
@@ -206,7 +208,7 @@ pub struct Producer<T> {
     added: SortedSet<i32>,
     /// The first error of a record in the open transaction.
     failure: Option<ClientError>,
-    /// The replies that [`Self::recent_keys`] has received, by the position of their requests.
+    /// The replies to the requests for a sample, by the position of their requests.
     sample_replies: SortedMap<usize, Reply>,
 }
 
@@ -349,7 +351,7 @@ impl<T> Producer<T> {
         }
         if appended.closed_batch && self.growth == BatchGrowth::Allowed {
             self.growth = BatchGrowth::AwaitingLimits;
-            let request = growth::limits_request(&self.topic);
+            let request = configs_request(&self.topic, Some(&growth::LIMIT_CONFIGS));
             self.session.send_to_any(Key::Limits, move |_| request);
             // Otherwise the buffer would fill with small batches meanwhile.
             self.wait_until(|it| it.growth == BatchGrowth::Decided || it.is_stopping())?;

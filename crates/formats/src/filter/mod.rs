@@ -19,6 +19,7 @@ use self::numbers::header_number;
 pub use self::paths::fields;
 use self::paths::{Document, Path};
 use self::search::SearchText;
+use crate::key_type::is_number;
 
 /// The maximum length of each filter, and of the web UI's columns. It is as much as a URL can have.
 pub const MAX_QUERY_BYTES: usize = 16 << 10;
@@ -224,6 +225,7 @@ impl Filter {
         let is_key = |it: &[u8]| it == key.as_bytes() || it == unquoted.as_bytes();
         let in_quotes = decoded.and_then(|it| it.strip_prefix(b"\"")?.strip_suffix(b"\""));
         [record.key, decoded, in_quotes].into_iter().flatten().any(is_key)
+            || record.key.is_some_and(|stored| is_number(stored, key.as_bytes()))
     }
 
     fn has_fields<'d>(&mut self, document: &dyn Fn() -> &'d Document<'d>) -> bool {

@@ -1,18 +1,14 @@
 //! The files in `records/`, whose lines are those of `ottla produce --json`.
 //!
-//! A part with `key_schema` or `value_schema` is encoded by the schema with that id. Otherwise it is
-//! encoded if the topic has the subject `TOPIC-key` or `TOPIC-value`:
-//!
-//! | written as | in a line with `offset`, as exports have | in other lines |
-//! |---|---|---|
-//! | base64, null, or a string with a schema id | no | no |
-//! | another string | no: the source has such a record | yes |
-//! | other JSON, or an object in a web UI's string | yes | yes |
+//! A part with `key_schema` or `value_schema` is encoded by the schema with that id, and one with `key_type`
+//! or `value_type` by the subject that has this type. Otherwise it is encoded if the topic has the subject
+//! `TOPIC-key` or `TOPIC-value`, and the part [is encodable](is_encodable). A line is an export if it has
+//! an `offset`.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_client::partitioner::partition_of;
+use ottla_client::partitioner::KeyHash;
 use ottla_client::producer::NewRecord;
 use ottla_registry::MovedSchema;
 use ottla_types::Timestamp;
@@ -21,11 +17,16 @@ use super::chunks::{Chunk, Chunker, Target};
 use super::{
     Folder, OFFSETS, Result, SchemaIds, Subjects, Topic, at_line, read_objects, schema_ids,
 };
+use crate::key_type::KeyType;
+use crate::placement::{KeyPlacer, KeyRule, KeySample};
 use crate::reader::{Form, JsonRecord, LIKELY_SECONDS, OrderCheck, check_partition};
-use crate::schemas::{Encoder, Part, SchemaId, SchemasById};
+use crate::schemas::{Encoder, Part, SchemaId, SchemasById, TypeEncoders, is_encodable};
 
 const GOES_BACK: &str = "the offset is below an earlier one of its partition, so a group may read \
                          other records than in the source. Remove `offset` from lines that change their partition";
+
+const NEW_KEY: &str = "the keys of earlier lines fit no known hash, so this new key is placed by Java's. \
+                       Give the line a `partition`, or the topic a partitioner";
 
 /// Gets each chunk. An error ends the reading.
 pub type Sink<'s> = &'s mut dyn FnMut(Chunk) -> Result<()>;
@@ -68,7 +69,8 @@ impl Folder {
         let mut by_id = self.subjects.by_id(name);
         // One warning is enough, so the first mismatch ends the checks.
         let mut checks_bytes = self.subjects.registry.subject_count() > 0;
-        let mut schemas = Part::BOTH.map(|part| PartSchema::of(&self.subjects, name, part));
+        let mut schemas = Part::BOTH.map(|part| PartSchema::new(&self.subjects, name, part));
+        let mut keys = FileKeys { hash: topic.hash, ..FileKeys::default() };
         let unused_schema = self.subjects.loose.first().map(|subject| {
             format!("the value stays JSON. To encode it with a schema such as {subject}, name its file {name}-value")
         });
@@ -78,23 +80,23 @@ impl Folder {
             let mut json = JsonRecord::parse_in_folder(text, line)?;
             order.check(&mut json);
             by_id.encode(&mut json)?.iter().for_each(|it| warnings.add(line, it));
-            let mut buffers: [Buffers; 2] = Default::default();
+            let mut buffers: [Vec<u8>; 2] = Default::default();
             let mut id_buffers = Default::default();
             let mut record = json.record();
             if checks_bytes && let Some(mismatch) = mismatch(&mut by_id, &json, &record) {
                 warnings.add(line, &mismatch);
                 checks_bytes = false;
             }
-            for ((schema, form), buffers) in schemas.iter_mut().zip(json.forms).zip(&mut buffers) {
-                if let Some(schema) = schema {
-                    let doubts =
-                        schema.encode(&mut record, form, json.offset.is_some(), buffers)?;
-                    doubts.iter().for_each(|it| warnings.add(line, it));
-                }
+            for (schema, buffer) in schemas.iter_mut().zip(&mut buffers) {
+                schema
+                    .encode(&mut record, &json, buffer)?
+                    .iter()
+                    .for_each(|it| warnings.add(line, it));
             }
             warnings.check_topic_and_time(line, &json, name);
             if json.forms[1] == Form::Json
-                && schemas[1].is_none()
+                && json.types[1].is_none()
+                && !schemas[1].has_subject
                 && let Some(text) = &unused_schema
             {
                 warnings.add(line, text);
@@ -107,7 +109,8 @@ impl Folder {
                 };
                 schema_ids::replace(&ids, &mut record, has_schema, &mut id_buffers)?;
             }
-            let partition = partition_for(&json, record.key, target)?;
+            let partition =
+                keys.partition(&json, record.key, target, &mut || warnings.add(line, NEW_KEY))?;
             let time = json.timestamp.map_or(now, Timestamp);
             if json.offset.is_some_and(|offset| chunker.confuses_groups(partition, offset)) {
                 warnings.add(line, GOES_BACK);
@@ -163,19 +166,60 @@ fn mismatch(
 }
 
 fn is_as_written(json: &JsonRecord, part: Part) -> bool {
-    json.forms[part as usize] != Form::Json && json.schemas[part as usize].is_none()
+    let index = part as usize;
+    json.forms[index] != Form::Json && json.schemas[index].is_none() && json.types[index].is_none()
 }
 
-/// Records without partition and key stay in their order, in partition 0.
-fn partition_for(json: &JsonRecord, key: Option<&[u8]>, target: Target) -> Result<i32> {
-    // A source can have such records from before its topic was compacted.
-    if target.is_compacted && key.is_none() && json.offset.is_none() {
-        return Err("a record of a compacted topic needs a key".into());
-    }
-    match (json.partition, key) {
-        (Some(given), _) => check_partition(given, target.partitions).map(|()| given),
-        (None, Some(key)) => Ok(partition_of(key, target.partitions.unsigned_abs()).cast_signed()),
-        (None, None) => Ok(0),
+/// Places the keys of one file. Its earlier lines stand for the topic's recent records.
+#[derive(Default)]
+struct FileKeys {
+    /// The topic's line names a partitioner with this hash.
+    hash: Option<KeyHash>,
+    /// These are the keys of the lines that have a partition.
+    sample: KeySample,
+    /// It was made when the sample had this many keys.
+    placer: (KeyPlacer, usize),
+}
+
+impl FileKeys {
+    /// Records without partition and key stay in their order, in partition 0.
+    fn partition(
+        &mut self,
+        json: &JsonRecord,
+        key: Option<&[u8]>,
+        target: Target,
+        on_guess: &mut dyn FnMut(),
+    ) -> Result<i32> {
+        // A source can have such records from before its topic was compacted.
+        if target.is_compacted && key.is_none() && json.offset.is_none() {
+            return Err("a record of a compacted topic needs a key".into());
+        }
+        let count = target.partitions;
+        if let Some(given) = json.partition {
+            check_partition(given, count)?;
+            if self.hash.is_none() && count > 1 && !self.sample.is_full() {
+                self.sample.add(key, given, json.timestamp);
+            }
+            return Ok(given);
+        }
+        let Some(key) = key else { return Ok(0) };
+        if let Some(hash) = self.hash {
+            return Ok(hash.partition(key, count));
+        }
+        // Finding the hash is slow, so a long file repeats it only when its keys have grown by a tenth.
+        if self.sample.len() > self.placer.1 + self.placer.1 / 10 {
+            self.placer = (KeyPlacer::new(self.sample.clone(), count), self.sample.len());
+        }
+        match (self.placer.0.partition(key, count, KeyHash::Murmur2), self.sample.partition_of(key))
+        {
+            ((partition, KeyRule::TopicHash(_)), _) | (_, Some(partition)) => Ok(partition),
+            ((partition, rule), None) => {
+                if matches!(rule, KeyRule::Guess(_)) {
+                    on_guess();
+                }
+                Ok(partition)
+            }
+        }
     }
 }
 
@@ -206,65 +250,82 @@ impl Warnings<'_> {
     }
 }
 
-#[derive(Default)]
-struct Buffers {
-    json: Vec<u8>,
-    encoded: Vec<u8>,
-}
-
-/// The subject of a topic's keys or values.
+/// The schemas of a topic's keys or values.
 struct PartSchema<'s> {
     subjects: &'s Subjects,
-    subject: String,
+    topic: &'s str,
     part: Part,
+    subject: String,
+    has_subject: bool,
     /// Made on demand: an export needs none, and may have a schema that we cannot use.
     encoder: Option<Encoder>,
+    types: TypeEncoders,
 }
 
 impl<'s> PartSchema<'s> {
-    fn of(subjects: &'s Subjects, topic: &str, part: Part) -> Option<Self> {
-        let subject = format!("{topic}-{}", part.name());
-        subjects.registry.has_subject(&subject).then_some(Self {
+    fn new(subjects: &'s Subjects, topic: &'s str, part: Part) -> Self {
+        let subject = part.subject(topic);
+        let has_subject = subjects.registry.has_subject(&subject);
+        Self {
             subjects,
-            subject,
+            topic,
             part,
+            subject,
+            has_subject,
             encoder: None,
-        })
+            types: TypeEncoders::default(),
+        }
     }
 
     /// Returns warnings.
     fn encode<'r>(
         &mut self,
         record: &mut NewRecord<'r>,
-        form: Form,
-        is_exported: bool,
-        buffers: &'r mut Buffers,
+        json: &JsonRecord,
+        buffer: &'r mut Vec<u8>,
     ) -> Result<Vec<String>> {
-        match form {
-            Form::Bytes => return Ok(Vec::new()),
-            Form::Text if self.part.split(record).is_some() => return Ok(Vec::new()),
-            Form::Text if is_exported => {
-                let name = self.part.name();
-                return Ok(vec![format!(
+        let (part, name) = (self.part, self.part.name());
+        let (form, type_name) = (json.forms[part as usize], json.types[part as usize].as_deref());
+        if type_name.is_none() && !self.has_subject {
+            return Ok(Vec::new());
+        }
+        if !is_encodable(part, record, form, json.offset.is_some() && type_name.is_none()) {
+            let stays_text = form == Form::Text && part.split(record).is_none();
+            return Ok(Vec::from_iter(stays_text.then(|| {
+                format!(
                     "the {name} has no id of {}. It stays text, since its line has an offset",
                     self.subject
-                )]);
-            }
-            Form::Text => {
-                let field =
-                    if self.part == Part::Key { &mut record.key } else { &mut record.value };
-                let text = String::from_utf8_lossy(field.unwrap_or_default());
-                buffers.json = serde_json::Value::from(text).to_string().into_bytes();
-                *field = Some(&buffers.json);
-            }
-            Form::Json => {}
+                )
+            })));
         }
-        let encoder = match &mut self.encoder {
-            Some(encoder) => encoder,
-            none => none.insert(self.subjects.encoder(self.part, &self.subject)?),
+        let (subject, encoder) = match type_name {
+            Some(class)
+                if let Some(kind) = KeyType::of_class(class).filter(|_| part == Part::Key) =>
+            {
+                *buffer = kind.encode(record.key.unwrap_or_default())?;
+                part.set(record, buffer);
+                return Ok(Vec::new());
+            }
+            Some(type_name) => {
+                let found = self.types.get(&self.subjects.client(), self.topic, part, type_name);
+                let (subject, encoder) =
+                    found.map_err(|error| error.to_string())?.ok_or_else(|| {
+                        format!(
+                            "no subject of {} in the folder has the type {type_name:.200}",
+                            self.topic
+                        )
+                    })?;
+                (subject, encoder)
+            }
+            None => match &mut self.encoder {
+                Some(encoder) => (&self.subject, &*encoder),
+                none => (&self.subject, &*none.insert(self.subjects.encoder(part, &self.subject)?)),
+            },
         };
+        // A decoded record has its JSON in a string.
+        let is_string = form == Form::Text && type_name.is_none();
         encoder
-            .encode(record, &mut buffers.encoded)
-            .map_err(|reason| format!("{reason} (subject {})", self.subject))
+            .encode_text(record, buffer, type_name, is_string)
+            .map_err(|reason| format!("{reason} (subject {subject})"))
     }
 }

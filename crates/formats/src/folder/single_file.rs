@@ -39,6 +39,7 @@ impl Folder {
         };
         let topic = Topic {
             definition,
+            hash: self.topics.get(topic).and_then(|it| it.hash),
             line: 0,
             records: Some(file.to_owned()),
             offsets: Vec::new(),

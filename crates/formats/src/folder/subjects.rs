@@ -299,7 +299,8 @@ impl Subjects {
         Encoder::new(&client, part, subject, None, Some(message)).map_err(
             |error| match Encoder::new(&client, part, subject, None, None) {
                 Ok(_) => format!(
-                    r#"{error}. Add to {SUBJECTS}: {{"subject": "{subject}", "message": "NAME"}}"#
+                    r#"{error}. Add "{}_type": "NAME" to the line, or add to {SUBJECTS}: {{"subject": "{subject}", "message": "NAME"}}"#,
+                    part.name()
                 ),
                 Err(_) => error.to_string(),
             },

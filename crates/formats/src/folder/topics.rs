@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use ottla_client::partitioner::KeyHash;
+use ottla_client::producer::Partitioner;
 use ottla_config::Scope;
 use ottla_config::definition::Table;
 use ottla_config::nearest::nearest;
@@ -18,6 +20,8 @@ const VENDORS: [&str; 3] = ["aiven.", "confluent.", "redpanda."];
 
 pub struct Topic {
     pub definition: TopicAtStart,
+    /// Keys are placed by this hash, if the line names a partitioner.
+    pub(super) hash: Option<KeyHash>,
     pub(super) line: usize,
     pub(super) records: Option<PathBuf>,
     pub(super) offsets: Vec<Row>,
@@ -65,7 +69,12 @@ pub(super) fn read(
         } else if let Some(other) = topics.get(&name) {
             return Err(at_line(path, line, format!("line {} has {name} already", other.line)));
         }
+        let mut hash = None;
         for (key, value) in std::mem::take(&mut definition.settings) {
+            if key == "partitioner" {
+                hash = Some(hash_of(&value).map_err(|reason| at_line(path, line, reason))?);
+                continue;
+            }
             let value = setting_value(&key, &value).map_err(|it| at_line(path, line, it))?;
             if is_known(table, &key, &value).map_err(|reason| at_line(path, line, reason))? {
                 definition.settings.push((key, value));
@@ -77,6 +86,7 @@ pub(super) fn read(
             name,
             Topic {
                 definition,
+                hash,
                 line,
                 records: None,
                 offsets: Vec::new(),
@@ -92,6 +102,16 @@ pub(super) fn read(
         ));
     }
     Ok(topics)
+}
+
+/// The partitioner is no topic config. It only says where the folder's keys go.
+fn hash_of(partitioner: &str) -> Result<KeyHash> {
+    Partitioner::named(partitioner).and_then(Partitioner::hash).ok_or_else(|| {
+        format!(
+            "there is no partitioner {partitioner:.100} that hashes keys; use java, librdkafka, sarama, \
+             or one of librdkafka's names, such as consistent_random"
+        )
+    })
 }
 
 fn is_known(table: &Table, key: &str, value: &str) -> Result<bool> {

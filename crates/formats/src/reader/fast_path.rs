@@ -26,7 +26,7 @@ pub fn read(text: &[u8], record: &mut JsonRecord) -> Option<()> {
     let (value, value_form) = line.after(br#","value":"#)?.value(text)?;
     line.after(br#","headers":["#)?;
     let mut headers = Vec::new();
-    while line.rest != b"]}" {
+    while line.after(b"]").is_none() {
         if !headers.is_empty() {
             line.after(b",")?;
         }
@@ -37,6 +37,13 @@ pub fn read(text: &[u8], record: &mut JsonRecord) -> Option<()> {
         let (value, _) = line.after(br#","value":"#)?.content()?;
         line.after(b"}")?;
         headers.push((name?, value));
+    }
+    let schema_hashes = [
+        line.optional_text(br#","key_schema_hash":""#)?,
+        line.optional_text(br#","value_schema_hash":""#)?,
+    ];
+    if line.rest != b"}" {
+        return None;
     }
     let topic = str::from_utf8(topic).ok()?.to_owned();
     *record = JsonRecord {
@@ -49,6 +56,7 @@ pub fn read(text: &[u8], record: &mut JsonRecord) -> Option<()> {
         offset: Some(offset),
         has_json_value: value_form == Form::Json,
         forms: [key_form, value_form],
+        schema_hashes,
         ..JsonRecord::default()
     };
     Some(())
@@ -74,6 +82,13 @@ impl<'t> Line<'t> {
     fn topic_and_partition(&mut self) -> Option<(&'t [u8], i32)> {
         let topic = self.after(br#"{"topic":""#)?.plain_text();
         Some((topic, self.after(br#"","partition":"#)?.number()?.try_into().ok()?))
+    }
+
+    /// Takes a field that may be missing. `start` ends with the opening quote of its text.
+    fn optional_text<const N: usize>(&mut self, start: &[u8; N]) -> Option<Option<String>> {
+        let Some(text) = self.after(start).map(Self::plain_text) else { return Some(None) };
+        self.after(b"\"")?;
+        Some(Some(str::from_utf8(text).ok()?.to_owned()))
     }
 
     /// Takes the bytes up to the next quote, backslash or control character.
@@ -149,6 +164,7 @@ mod tests {
             &record,
             &mut line,
         );
+        json_lines::add_field(crate::schemas::Part::Value, "schema_hash", "1f", &mut line);
         line.pop();
         assert_eq!(parse(&line).unwrap().record(), record);
         assert_agreement(&line, &Vec::from_iter(0..=u8::MAX));

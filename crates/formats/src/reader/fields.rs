@@ -2,8 +2,8 @@
 
 use ottla_schemas::json::Node;
 
-const OUR_NAMES: &str =
-    "key, value, headers, timestamp, partition, topic, offset, key_schema, value_schema";
+const OUR_NAMES: &str = "key, value, headers, timestamp, partition, topic, offset, key_type, value_type, \
+    key_schema, value_schema, key_schema_hash, value_schema_hash";
 /// The fields that end a record of rpk. No other program writes them last and in this order.
 const RPK_END: [Field; 3] = [Field::Timestamp, Field::Partition, Field::Offset];
 
@@ -19,6 +19,10 @@ pub enum Field {
     Offset,
     KeySchema,
     ValueSchema,
+    KeyType,
+    ValueType,
+    KeySchemaHash,
+    ValueSchemaHash,
     // Only kcat writes the remaining fields.
     Payload,
     Ts,
@@ -43,6 +47,10 @@ impl Field {
             b"offset" => Self::Offset,
             b"key_schema" => Self::KeySchema,
             b"value_schema" => Self::ValueSchema,
+            b"key_type" => Self::KeyType,
+            b"value_type" => Self::ValueType,
+            b"key_schema_hash" => Self::KeySchemaHash,
+            b"value_schema_hash" => Self::ValueSchemaHash,
             b"payload" => Self::Payload,
             b"ts" => Self::Ts,
             b"tstype" => Self::Tstype,
@@ -90,6 +98,17 @@ impl<'t> Fields<'t> {
     /// Returns the value of a field, or `None` if the record does not have that field.
     pub fn get(&self, field: Field) -> Option<&Node<'t>> {
         self.values[field as usize].as_ref()
+    }
+
+    /// Returns the text of a field, which may be missing or null.
+    pub fn text(&self, field: Field) -> Result<Option<String>, String> {
+        match self.get(field) {
+            None | Some(Node::Null) => Ok(None),
+            Some(Node::String(text)) => Ok(Some(text.to_string())),
+            Some(other) => {
+                Err(format!("expected a type or a hash as a string, found {}", other.describe()))
+            }
+        }
     }
 
     /// Returns the record's value, which kcat calls `payload`.

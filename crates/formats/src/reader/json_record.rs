@@ -35,12 +35,15 @@ const ONLY_IN_FOLDER: &str = "the record has `key_schema` or `value_schema`, so 
 type Result<T, E = String> = std::result::Result<T, E>;
 type Header = (Vec<u8>, Option<Vec<u8>>);
 
+/// How a key or value is written in a record's JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Form {
+pub enum Form {
     /// Base64 or null.
     #[default]
     Bytes,
+    /// A string.
     Text,
+    /// Any other JSON.
     Json,
 }
 
@@ -54,7 +57,7 @@ impl Form {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct JsonRecord {
     pub(super) key: Option<Vec<u8>>,
     pub(super) value: Option<Vec<u8>>,
@@ -67,7 +70,11 @@ pub struct JsonRecord {
     /// The value is JSON other than text or base64, which no exact export has; or a web UI has decoded it.
     pub has_json_value: bool,
     /// How the key and the value are written.
-    pub(crate) forms: [Form; 2],
+    pub forms: [Form; 2],
+    /// The key and the value are decoded, and have these types.
+    pub types: [Option<String>; 2],
+    /// The schema ids of the key and the value stood for the schemas with these hashes.
+    pub schema_hashes: [Option<String>; 2],
     /// A part that has one is the text of its JSON, also if that is a string, until it is encoded.
     pub(crate) schemas: [Option<SchemaField>; 2],
     /// Why it may differ from the record that was exported.
@@ -155,6 +162,11 @@ impl JsonRecord {
             offset: fields.get(Field::Offset).and_then(|it| it.as_number()?.parse().ok()),
             has_json_value: forms[1] == Form::Json,
             forms,
+            types: [fields.text(Field::KeyType)?, fields.text(Field::ValueType)?],
+            schema_hashes: [
+                fields.text(Field::KeySchemaHash)?,
+                fields.text(Field::ValueSchemaHash)?,
+            ],
             schemas: [key_schema, value_schema],
             doubts: Vec::new(),
             is_from_web_ui: false,

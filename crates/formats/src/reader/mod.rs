@@ -35,8 +35,7 @@ pub use self::container::{MAX_HEADER_BYTES as MAX_CONTAINER_HEADER_BYTES, contai
 use self::documents::DocumentSplitter;
 pub(crate) use self::documents::indented;
 pub use self::documents::without_blanks;
-pub(crate) use self::json_record::Form;
-pub use self::json_record::{DECODING_DOUBTS, JsonRecord, MAX_EXPANSION};
+pub use self::json_record::{DECODING_DOUBTS, Form, JsonRecord, MAX_EXPANSION};
 use self::lines::LineSplitter;
 pub use self::schema_field::SchemaField;
 use self::utf16::Utf16;

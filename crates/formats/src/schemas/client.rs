@@ -309,6 +309,20 @@ impl<'t> RegistryClient<'t> {
         }
     }
 
+    /// Returns a hash of a schema's text and of all that it refers to. It is the same in each registry that
+    /// stores these texts, whatever ids they have. Exported records carry it, so it must not change.
+    pub fn hash_of(&self, version: &SchemaVersion) -> Result<String, RegistryError> {
+        let mut resolved = Resolved::default();
+        self.resolve(version, 0, &mut resolved)?;
+        let mut texts = vec![version.schema_type.as_str(), &version.schema];
+        texts.extend(resolved.texts.iter().flat_map(|(name, text)| [name.as_str(), text]));
+        let all = texts.join("\0");
+        Ok(format!(
+            "{:016x}",
+            crc_fast::checksum(crc_fast::CrcAlgorithm::Crc64Nvme, all.as_bytes())
+        ))
+    }
+
     fn resolve(
         &self,
         version: &SchemaVersion,

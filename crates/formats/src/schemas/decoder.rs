@@ -40,6 +40,8 @@ pub struct Decoded {
     pub json: Result<String, RegistryError>,
     /// Only with Protobuf.
     pub message: Option<String>,
+    /// This is the record's Protobuf message or Avro type.
+    pub type_name: Option<String>,
 }
 
 #[derive(Clone)]
@@ -141,7 +143,8 @@ impl<'t> Decoder<'t> {
             json.map_err(|error| invalid(&error.to_string()))
         });
         let message = schema.as_ref().ok().and_then(|it| it.schema.message_of(&payload));
-        Some(Decoded { id, schema: schema.ok(), json, message })
+        let type_name = schema.as_ref().ok().and_then(|it| it.schema.type_of(&payload));
+        Some(Decoded { id, schema: schema.ok(), json, message, type_name })
     }
 
     pub(super) fn schema(

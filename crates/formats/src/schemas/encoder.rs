@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use ottla_client::producer::NewRecord;
-use ottla_schemas::{DoubtKind, Format, Notation, Schema};
+use ottla_schemas::{DoubtKind, Encoded, Format, Notation, Schema, SchemaError};
 
 use super::client::invalid;
 use super::file::outermost_message;
@@ -19,6 +19,8 @@ pub struct Encoder {
     framing: Framing,
     pub(super) schema: Schema,
     message: Option<String>,
+    /// No message is named, and a record could be any of these.
+    rival_types: Vec<String>,
     notation: Notation,
     /// Each kind gets one warning.
     doubted: RefCell<Vec<DoubtKind>>,
@@ -58,7 +60,10 @@ impl Encoder {
     }
 
     pub fn of(part: Part, framing: Framing, schema: Schema, message: Option<String>) -> Self {
+        let rival_types =
+            Some(schema.likely_types()).filter(|it| it.len() > 1 && message.is_none());
         Self {
+            rival_types: rival_types.unwrap_or_default(),
             part,
             framing,
             schema,
@@ -72,18 +77,26 @@ impl Encoder {
         Self { notation, ..self }
     }
 
-    /// The first message of a Protobuf schema, if it is used for lack of a name and another is as likely.
-    pub fn assumed_message(&self) -> Option<String> {
-        let first = self.schema.message_of(&[0]).filter(|_| self.message.is_none())?;
-        (self.schema.root_messages() != [first.as_str()]).then_some(first)
+    /// Returns the types that this JSON fits, if the schema has several and none was named. If it fits
+    /// `usual`, no other is tried.
+    pub fn fitting_types(&self, json: &[u8], usual: Option<&str>) -> Vec<&str> {
+        let json = str::from_utf8(json).unwrap_or_default();
+        let fits = |name: &&str| self.schema.encode_type(json, name, self.notation).is_ok();
+        let all = self.rival_types.iter().map(String::as_str);
+        match all.clone().find(|name| Some(*name) == usual && fits(name)) {
+            Some(name) => vec![name],
+            None => all.filter(fits).collect(),
+        }
     }
 
-    /// Returns the assumed message and another one, if this JSON fits both.
-    pub fn rival_messages(&self, json: &[u8]) -> Option<[String; 2]> {
-        let (first, json) = (self.assumed_message()?, str::from_utf8(json).ok()?);
-        let fits = |name: &str| self.schema.encode_as(json, Some(name), self.notation).is_ok();
-        let other = self.schema.root_messages().into_iter().find(|it| *it != first && fits(it))?;
-        fits(&first).then_some([first, other])
+    /// Returns true if the schema has a Protobuf message or an Avro type with this name.
+    pub fn has_type(&self, name: &str) -> bool {
+        self.schema.has_type(name)
+    }
+
+    /// Fails if the records of an Avro container with this schema would change.
+    pub fn check_container(&self, writer: &Schema) -> Result<(), String> {
+        self.schema.check_conversion(writer).map_err(|error| error.to_string())
     }
 
     pub fn part(&self) -> Part {
@@ -106,11 +119,58 @@ impl Encoder {
         record: &mut NewRecord<'r>,
         buffer: &'r mut Vec<u8>,
     ) -> Result<Vec<String>, String> {
+        let Some(json) = self.part.of(record) else { return Ok(Vec::new()) };
+        let encoded = self.encode_json(self.text(json)?, None);
+        self.store(encoded, record, buffer)
+    }
+
+    /// Does the same with text that is either JSON or the contents of a string, such as the key `alice`.
+    /// `is_string` says which is tried first. `type_name` counts if the schema has such a type.
+    pub fn encode_text<'r>(
+        &self,
+        record: &mut NewRecord<'r>,
+        buffer: &'r mut Vec<u8>,
+        type_name: Option<&str>,
+        is_string: bool,
+    ) -> Result<Vec<String>, String> {
+        let Some(bytes) = self.part.of(record) else { return Ok(Vec::new()) };
+        let text = self.text(bytes)?;
+        let as_json = || self.encode_json(text, type_name);
+        let as_string = || self.encode_json(&serde_json::Value::from(text).to_string(), type_name);
+        let looks_like_json = text.trim_start().starts_with(['{', '[', '"']);
+        // Many JSON Schemas describe only objects, but would let any string pass.
+        let may_be_string = self.part == Part::Key || self.format() == Format::Avro;
+        let encoded = match is_string {
+            true => {
+                as_string().or_else(|error| if looks_like_json { as_json() } else { Err(error) })
+            }
+            false if looks_like_json || !may_be_string => as_json(),
+            false => as_json().or_else(|error| as_string().map_err(|_| error)),
+        };
+        self.store(encoded, record, buffer)
+    }
+
+    fn text<'t>(&self, bytes: &'t [u8]) -> Result<&'t str, String> {
+        str::from_utf8(bytes).map_err(|_| format!("the {} is not UTF-8", self.part.name()))
+    }
+
+    fn encode_json(&self, json: &str, type_name: Option<&str>) -> Result<Encoded, SchemaError> {
+        // Without message indexes, readers know only the message of the file.
+        let is_fixed = matches!(self.framing, Framing::File { .. }) && self.message.is_some();
+        let own = type_name.filter(|name| !is_fixed && self.has_type(name));
+        match own.or(self.message.as_deref()) {
+            Some(name) => self.schema.encode_type(json, name, self.notation),
+            None => self.schema.encode_as(json, None, self.notation),
+        }
+    }
+
+    fn store<'r>(
+        &self,
+        encoded: Result<Encoded, SchemaError>,
+        record: &mut NewRecord<'r>,
+        buffer: &'r mut Vec<u8>,
+    ) -> Result<Vec<String>, String> {
         let name = self.part.name();
-        let field = if self.part == Part::Key { &mut record.key } else { &mut record.value };
-        let Some(json) = *field else { return Ok(Vec::new()) };
-        let json = str::from_utf8(json).map_err(|_| format!("the {name} is not UTF-8"))?;
-        let encoded = self.schema.encode_as(json, self.message.as_deref(), self.notation);
         let mut encoded = encoded.map_err(|error| {
             let schema = match &self.framing {
                 Framing::Registry { id } => format!("schema {id}"),
@@ -123,7 +183,7 @@ impl Encoder {
             Framing::Registry { id } => [&[MAGIC_ID][..], &id.to_be_bytes(), &payload].concat(),
             Framing::File { index_bytes, .. } => payload[index_bytes..].to_vec(),
         };
-        *field = Some(buffer);
+        self.part.set(record, buffer);
         // A copied record can have the id of its old schema there, which readers would prefer.
         record.headers.retain(|(name, _)| *name != self.part.header());
         let mut doubted = self.doubted.borrow_mut();

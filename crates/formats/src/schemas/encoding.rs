@@ -1,150 +1,92 @@
-//! Encodes records on their way into a topic, and warns of those that its consumers cannot read.
+//! Says which keys and values are JSON to be encoded, and finds the schema of a type that a record names.
 
 use ottla_client::producer::NewRecord;
-use ottla_schemas::json::Node;
-use ottla_schemas::{Format, Schema};
+use ottla_schemas::Notation;
+use ottla_types::SortedMap;
 
-use super::{Encoder, Part, RegistryClient, RegistryError, SchemaId};
+use super::client::invalid;
+use super::{Encoder, Part, RegistryClient, RegistryError};
+use crate::reader::Form;
 
-/// Binary data can look like a new id in each record.
-const MAX_QUESTIONS: usize = 10;
-/// In eight bytes, an id from this one on is taken for the start of a number.
-const MAX_LIKELY_ID: i32 = 10_000;
+/// One input can name this many types.
+const MAX_TYPES: usize = 1000;
+/// A type is looked for in this many versions of a topic's subject.
+const MAX_VERSIONS: usize = 100;
 
-pub struct Encoding<'t> {
-    encoders: Vec<Encoder>,
-    /// Larger records are refused by the caller's producer.
-    max_bytes: usize,
-    topic: String,
-    /// The registry to ask about the topic's own subjects, until it fails.
-    adviser: Option<RegistryClient<'t>>,
-    /// The ids that it was asked about; `None` for a part without one.
-    asked: Vec<(Part, Option<SchemaId>)>,
-    /// Why the adviser could not say whether a subject exists. The caller may take it.
-    pub adviser_error: Option<RegistryError>,
+/// Returns true if this part is JSON or text that a schema may encode, and false if it is the bytes to store.
+///
+/// | written as | in an exported record | in other records |
+/// |---|---|---|
+/// | base64, null, or a string with a schema id | no | no |
+/// | another string | only if the record names its type | yes |
+/// | other JSON | yes | yes |
+pub fn is_encodable(part: Part, record: &NewRecord<'_>, form: Form, is_exact: bool) -> bool {
+    match form {
+        Form::Bytes => false,
+        Form::Text => !is_exact && part.split(record).is_none(),
+        Form::Json => true,
+    }
 }
 
-impl<'t> Encoding<'t> {
-    pub fn new(
-        encoders: Vec<Encoder>,
-        max_bytes: usize,
-        topic: &str,
-        adviser: Option<RegistryClient<'t>>,
-    ) -> Self {
-        Self {
-            encoders,
-            max_bytes,
-            topic: topic.into(),
-            adviser,
-            asked: Vec::new(),
-            adviser_error: None,
-        }
+/// The encoders for the types that the records of one topic name.
+#[derive(Default)]
+pub struct TypeEncoders {
+    /// Each has the name of its subject. A type that no subject has is remembered too.
+    found: [SortedMap<String, Option<(String, Encoder)>>; 2],
+    notation: Notation,
+}
+
+impl TypeEncoders {
+    /// The encoders read this notation.
+    pub fn new(notation: Notation) -> Self {
+        Self { notation, ..Self::default() }
     }
 
-    pub fn encodes(&self, part: Part) -> bool {
-        self.encoder(part).is_some()
+    /// Returns the encoder that [`Self::get`] has found.
+    pub fn found(&self, part: Part, name: &str) -> Option<&Encoder> {
+        self.found[part as usize].get(name)?.as_ref().map(|(_, encoder)| encoder)
     }
 
-    /// Fails if the records of an Avro container with this schema would change.
-    pub fn check_container(&self, writer: &Schema) -> Result<(), String> {
-        let mut encoders = self.encoders.iter().filter(|it| it.part() == Part::Value);
-        encoders.try_for_each(|it| it.schema.check_conversion(writer)).map_err(|it| it.to_string())
-    }
-
-    /// Returns the encoder for this part of the records, if there is one.
-    pub fn encoder(&self, part: Part) -> Option<&Encoder> {
-        self.encoders.iter().find(|encoder| encoder.part() == part)
-    }
-
-    /// Replaces JSON by bytes, which `buffers` keep. Returns warnings, each kind only once.
-    pub fn apply<'r>(
+    /// Returns the subject that has this type, with its encoder. It knows the subjects of all three
+    /// strategies of Confluent's serializers: `TOPIC-value`, `TOPIC-TYPE` and `TYPE`.
+    pub fn get(
         &mut self,
-        record: &mut NewRecord<'r>,
-        buffers: &'r mut [Vec<u8>; 2],
-    ) -> Result<Vec<String>, String> {
-        let mut warnings = self.encode(record, buffers)?;
-        warnings
-            .extend([Part::Value, Part::Key].into_iter().filter_map(|it| self.advice(it, record)));
-        Ok(warnings)
-    }
-
-    /// Does the same without asking the registry. Returns only the doubts about single fields.
-    pub fn encode<'r>(
-        &self,
-        record: &mut NewRecord<'r>,
-        buffers: &'r mut [Vec<u8>; 2],
-    ) -> Result<Vec<String>, String> {
-        let mut warnings = Vec::new();
-        for (encoder, buffer) in self.encoders.iter().zip(buffers) {
-            let json = if encoder.part() == Part::Key { record.key } else { record.value };
-            // A JSON Schema is checked on a tree, which is not built for a record that cannot be sent.
-            if encoder.format() == Format::Json && json.is_some_and(|it| self.stays_too_large(it)) {
-                return Ok(warnings);
+        registry: &RegistryClient<'_>,
+        topic: &str,
+        part: Part,
+        name: &str,
+    ) -> Result<Option<&(String, Encoder)>, RegistryError> {
+        let found = &mut self.found[part as usize];
+        if !found.contains_key(name) {
+            if found.len() >= MAX_TYPES {
+                return Err(invalid(&format!("the records name more than {MAX_TYPES} types")));
             }
-            warnings.extend(encoder.encode(record, buffer)?);
+            let encoder = find(registry, topic, part, name)?;
+            let encoder = encoder.map(|(subject, it)| (subject, it.with_notation(self.notation)));
+            found.insert(name.to_owned(), encoder);
         }
-        Ok(warnings)
+        Ok(found[name].as_ref())
     }
+}
 
-    fn stays_too_large(&self, json: &[u8]) -> bool {
-        let stored_len =
-            || Some(Node::parse_to_print(str::from_utf8(json).ok()?).ok()?.print().len());
-        json.len() > self.max_bytes && stored_len().is_none_or(|len| len > self.max_bytes)
-    }
-
-    /// Returns the schema id that this part has brought along, unless it is encoded here.
-    pub fn kept_id(&self, part: Part, record: &NewRecord<'_>) -> Option<SchemaId> {
-        let (id, _) = part.split(record).filter(|_| !self.encodes(part))?;
-        // Timestamps and other large 64-bit numbers begin like a high id.
-        let may_be_number = matches!(id, SchemaId::Number(MAX_LIKELY_ID..))
-            && part.of(record).is_some_and(|bytes| bytes.len() == size_of::<i64>());
-        (!may_be_number).then_some(id)
-    }
-
-    /// Returns true if the schema id in this part may be kept, although the record is not known to come from
-    /// this cluster. In a copy it never may: two clusters often have the same subject with the same id, and
-    /// the other schema can even fit the bytes.
-    pub fn may_keep_id(&self, part: Part, record: &NewRecord<'_>, is_copy: bool) -> bool {
-        let can_read = || {
-            let (registry, (id, payload)) = self.adviser.as_ref().zip(part.split(record))?;
-            registry.can_read(&format!("{}-{}", self.topic, part.name()), id, &payload)
+fn find(
+    registry: &RegistryClient<'_>,
+    topic: &str,
+    part: Part,
+    name: &str,
+) -> Result<Option<(String, Encoder)>, RegistryError> {
+    for subject in [part.subject(topic), format!("{topic}-{name}"), name.to_owned()] {
+        let versions = match registry.versions(&subject) {
+            Err(error) if error.is_missing() => continue,
+            versions => versions?,
         };
-        !is_copy && can_read() != Some(false)
+        // Without a compatibility level, the types can take turns in one subject.
+        for version in versions.into_iter().rev().take(MAX_VERSIONS) {
+            let encoder = Encoder::new(registry, part, &subject, Some(version), None)?;
+            if encoder.has_type(name) {
+                return Ok(Some((subject, encoder)));
+            }
+        }
     }
-
-    /// Returns why the topic's consumers may not be able to read this part. Each reason is given only once.
-    pub fn advice(&mut self, part: Part, record: &NewRecord<'_>) -> Option<String> {
-        let bytes = part.of(record)?;
-        // Such a record is never written, and may not have been encoded.
-        if bytes.len() > self.max_bytes {
-            return None;
-        }
-        let registry = self.adviser.as_ref().filter(|_| self.asked.len() < MAX_QUESTIONS)?;
-        let framed = part.split(record);
-        let question = (part, framed.as_ref().map(|(id, _)| *id));
-        if self.asked.contains(&question) || framed.is_some() && self.encodes(part) {
-            return None;
-        }
-        self.asked.push(question);
-        let name = part.name();
-        let subject = format!("{}-{name}", self.topic);
-        if let Err(error) = registry.versions(&subject) {
-            self.adviser.take_if(|_| error.is_outage());
-            self.adviser_error = Some(error).filter(|it| !it.is_missing());
-            return None;
-        }
-        let Some((id, payload)) = framed else {
-            let option = if part == Part::Key { "--key-subject" } else { "--subject" };
-            return Some(format!(
-                "the {name} lacks the schema that the registry has for this topic, so \
-                 consumers may fail. To encode it, name the subject ({option} {subject})"
-            ));
-        };
-        (!registry.can_read(&subject, id, &payload)?).then(|| {
-            format!(
-                "the {name} cannot be read with schema {id} of this registry, so consumers may \
-                 fail. `ottla produce --schemas-from URL` copies the schemas of another registry"
-            )
-        })
-    }
+    Ok(None)
 }

@@ -10,6 +10,8 @@ use uuid::Uuid;
 /// The first byte says which kind of id follows.
 pub const MAGIC_ID: u8 = 0;
 pub const MAGIC_GUID: u8 = 1;
+/// Timestamps and other large 64-bit numbers begin like an id from this one on.
+const MAX_LIKELY_ID: i32 = 10_000;
 
 /// A part of a record that can have a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,6 +53,23 @@ impl Part {
 
     pub fn of<'r>(self, record: &NewRecord<'r>) -> Option<&'r [u8]> {
         if self == Self::Key { record.key } else { record.value }
+    }
+
+    /// Replaces this part of a record.
+    pub fn set<'r>(self, record: &mut NewRecord<'r>, bytes: &'r [u8]) {
+        *(if self == Self::Key { &mut record.key } else { &mut record.value }) = Some(bytes);
+    }
+
+    /// Returns the subject that this part has by default in a topic.
+    pub fn subject(self, topic: &str) -> String {
+        format!("{topic}-{}", self.name())
+    }
+
+    /// Returns the id of this part, unless it is more likely the start of a 64-bit number.
+    pub fn likely_id<'r>(self, record: &NewRecord<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
+        let is_long = self.of(record).is_some_and(|bytes| bytes.len() == size_of::<i64>());
+        self.split(record)
+            .filter(|(id, _)| !(is_long && matches!(id, SchemaId::Number(MAX_LIKELY_ID..))))
     }
 
     /// Replaces the schema id of this part, in its header or in front of it. `buffer` keeps the new bytes.

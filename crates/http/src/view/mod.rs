@@ -30,7 +30,6 @@ mod resets;
 mod row;
 mod schemas;
 mod settings;
-mod target;
 mod tiers;
 mod topics;
 mod transactions;

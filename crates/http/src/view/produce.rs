@@ -1,4 +1,4 @@
-//! Writes the records of the page's form.
+//! Writes the records of the page's form, and sets up the write plan for the page's other dialogs.
 
 use std::time::Duration;
 
@@ -6,20 +6,25 @@ use hyper::StatusCode;
 use ottla_client::ClientError;
 use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
 use ottla_formats::reader::JsonRecord;
-use ottla_formats::schemas::{Encoder, Encoding, Part};
+use ottla_formats::schemas::{Encoder, Part};
+use ottla_operations::write::{
+    Buffers, InputRecord, SearchLimit, SourceTopic, WriteError, WriteOptions, WritePlan,
+    content_size,
+};
 use ottla_schemas::Notation;
-use ottla_security::acl::Operation;
+use ottla_security::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::records::BATCH;
 use super::schemas::parse_files;
-use super::target::{Evidence, Target};
 use super::{Refusal, Source, TIMEOUT, parsed};
 
 const MAX_RECORDS: usize = 1000;
 /// A registry that is down must not hold up plain records for long.
-const ADVICE_TIMEOUT: Duration = Duration::from_secs(2);
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The search for the key of a tombstone ends here.
+const SEARCH_LIMIT: SearchLimit = SearchLimit { records: 5_000_000, time: Duration::from_secs(15) };
 const MAX_HEADERS: usize = 100;
 /// Of all records together: each repeats key and headers, and a schema adds its defaults. It is below
 /// what a topic takes by default.
@@ -41,6 +46,11 @@ struct Form {
     headers: String,
     /// In place of key, value and headers, which it can have as any bytes.
     record: Option<String>,
+    /// The record was read from this topic, in the partition that it names.
+    from: Option<String>,
+    /// Nothing is written.
+    #[serde(default)]
+    check: bool,
     /// The user wants the records written in spite of doubts.
     #[serde(default)]
     anyway: bool,
@@ -59,6 +69,9 @@ pub struct Schemas {
     key_message: Option<String>,
     #[serde(default)]
     avro_json: bool,
+    /// The topic's own subjects are not used.
+    #[serde(default)]
+    raw: bool,
 }
 
 fn invalid(reason: impl std::fmt::Display) -> Refusal {
@@ -103,6 +116,34 @@ impl Form {
         Ok(records.collect())
     }
 
+    /// Returns the partition of the last record.
+    fn check_all(
+        &self,
+        plan: &mut WritePlan<'_>,
+        producer: &mut Producer<i64>,
+        records: &[(usize, InputRecord<'_>)],
+    ) -> Result<Option<i32>, Refusal> {
+        let deadline = producer.client().clock().monotonic() + TIMEOUT;
+        let (mut bytes, mut partition) = (0, None);
+        plan.decide(producer, true)?;
+        for (number, record) in records {
+            let mut buffers = Buffers::default();
+            let placed =
+                plan.place(producer, record, &mut buffers).map_err(|error| match error {
+                    WriteError::Refused(refusal) => self.invalid_line(*number, &refusal.reason),
+                    error => error.into(),
+                })?;
+            (bytes, partition) = (bytes + content_size(&placed.record), placed.partition);
+            if bytes > MAX_BYTES {
+                return Err(too_large());
+            }
+            if records.len() > 1 && producer.client().clock().monotonic() > deadline {
+                return Err(invalid(format!("encoding the records takes more than {TIMEOUT:?}")));
+            }
+        }
+        Ok(partition)
+    }
+
     fn invalid_line(&self, number: usize, reason: &str) -> Refusal {
         match self.lines {
             true => invalid(format!("in line {number}, {reason}")),
@@ -113,10 +154,8 @@ impl Form {
 
 impl Schemas {
     fn encoders(&self, source: &Source<'_>) -> Result<Vec<Encoder>, Refusal> {
-        if self.subject.is_none() && (self.version.is_some() || self.message.is_some())
-            || self.key_subject.is_none() && self.key_message.is_some()
-        {
-            return Err(invalid("a version or message needs a subject"));
+        if self.subject.is_none() && self.version.is_some() {
+            return Err(invalid("a version needs a subject"));
         }
         let mut encoders = Vec::new();
         for (part, files, subject, version, message) in [
@@ -132,16 +171,77 @@ impl Schemas {
                 (Some(_), Some(_)) => return Err(invalid("there is a subject and a schema file")),
             });
         }
-        let notation = if self.avro_json { Notation::Avro } else { Notation::Plain };
-        Ok(encoders.into_iter().map(|encoder| encoder.with_notation(notation)).collect())
+        Ok(encoders.into_iter().map(|encoder| encoder.with_notation(self.notation())).collect())
     }
 
-    /// It also asks the registry whether consumers can read the records.
-    pub fn encoding<'s>(&self, source: &Source<'s>, topic: &str) -> Result<Encoding<'s>, Refusal> {
-        let encoders = self.encoders(source)?;
-        let adviser = source.registry_within(ADVICE_TIMEOUT).ok();
-        Ok(Encoding::new(encoders, MAX_BYTES, topic, adviser))
+    fn notation(&self) -> Notation {
+        if self.avro_json { Notation::Avro } else { Notation::Plain }
     }
+
+    /// Returns the options of a plan that encodes as the form says.
+    pub fn options<'s>(&self, source: &Source<'_>) -> Result<WriteOptions<'s>, Refusal> {
+        let unless_named = |subject: &Option<String>, name: &Option<String>| {
+            name.clone().filter(|_| subject.is_none())
+        };
+        Ok(WriteOptions {
+            encoders: self.encoders(source)?,
+            types: [
+                unless_named(&self.key_subject, &self.key_message),
+                unless_named(&self.subject, &self.message),
+            ],
+            notation: self.notation(),
+            raw: if self.raw { Part::BOTH.into() } else { Vec::new() },
+            ..WriteOptions::default()
+        })
+    }
+}
+
+impl From<WriteError> for Refusal {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::Refused(refusal) => invalid(refusal.reason),
+            WriteError::Client(error) => error.into(),
+        }
+    }
+}
+
+/// Begins a plan that reads only what the user may read. The caller checks the user's right to write.
+pub fn plan<'s>(
+    source: &Source<'s>,
+    producer: &mut Producer<i64>,
+    topic: &str,
+    options: WriteOptions<'s>,
+) -> Result<WritePlan<'s>, Refusal> {
+    let (parts, user) = (&source.broker.parts, source.user.clone());
+    let may_read = move |name: &str| {
+        parts.allows(
+            user.principal(),
+            user.address.ip(),
+            Operation::Read,
+            ResourceType::Topic,
+            name,
+        )
+    };
+    let options =
+        WriteOptions { may_read: Some(Box::new(may_read)), expects_registry: true, ..options };
+    let registry = source.registry_within(REGISTRY_TIMEOUT).ok();
+    Ok(WritePlan::new(producer, topic, true, registry, options)?)
+}
+
+/// Returns the topic that records are copied from. The user must be allowed to read it.
+pub fn source_topic(source: &Source<'_>, name: &str) -> Result<SourceTopic, Refusal> {
+    let partitions = source.topic(Operation::Read, name)?.partitions.len() as i32;
+    Ok(SourceTopic::read(&source.client, name, partitions)?)
+}
+
+/// Returns the sentences in which a plan says what it has chosen.
+pub fn choices(plan: &mut WritePlan<'_>) -> Vec<String> {
+    plan.take_choices().iter().map(ToString::to_string).collect()
+}
+
+/// Returns the reasons for which a plan would refuse records. The user can overrule them.
+pub fn doubts(plan: &mut WritePlan<'_>) -> Vec<String> {
+    plan.take_refusals().into_iter().map(|it| it.reason).collect()
 }
 
 pub fn sample(source: &Source<'_>, schemas: &Schemas) -> Result<Value, Refusal> {
@@ -152,86 +252,68 @@ pub fn sample(source: &Source<'_>, schemas: &Schemas) -> Result<Value, Refusal> 
     Ok(json!({ "sample": sample }))
 }
 
-pub fn check_partition(
-    source: &Source<'_>,
-    topic: &str,
-    partition: Option<i32>,
-) -> Result<(), Refusal> {
-    match partition.filter(|index| source.image.partition(topic, *index).is_none()) {
-        Some(index) => Err(invalid(format!("the topic has no partition {index}"))),
-        None => Ok(()),
-    }
-}
-
 /// Checks and encodes all records before it sends the first.
 pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let form: Form = parsed(fields)?;
     let topic = source.topic(Operation::Write, &form.name)?;
-    let mut encoding = parsed::<Schemas>(fields)?.encoding(source, &topic.name)?;
     let json = form.record.as_ref().map(|text| JsonRecord::parse(text.as_bytes(), 1));
     let json = json.transpose().map_err(invalid)?;
     let mut records = match &json {
-        Some(json) => vec![(1, json.record())],
-        None => form.records()?,
+        Some(json) => vec![(1, InputRecord::of_json(json))],
+        None => form.records()?.into_iter().map(|(at, it)| (at, InputRecord::typed(it))).collect(),
     };
-    check_partition(source, &topic.name, form.partition)?;
-    let mut buffers = vec![[Vec::new(), Vec::new()]; records.len()];
-    let mut bytes = 0;
-    let mut target = Target::new(source, &topic);
-    let mut evidence = Evidence::default();
-    if let Some(json) = &json {
-        target.check_fields(source, json, encoding.encodes(Part::Value), &mut evidence);
-    }
-    let clock = &source.broker.parts.clock;
-    let deadline = clock.monotonic() + TIMEOUT;
-    for ((number, record), buffers) in records.iter_mut().zip(&mut buffers) {
-        target.doubt(
-            encoding
-                .apply(record, buffers)
-                .map_err(|reason| form.invalid_line(*number, &reason))?,
+    records.iter_mut().for_each(|(_, it)| it.is_copy |= form.from.is_some());
+    let options = WriteOptions {
+        partition: form.partition,
+        source: form.from.as_deref().map(|name| source_topic(source, name)).transpose()?,
+        replaces_ids: form.from.is_some(),
+        uses_current_time: true,
+        deletes_keys: json.is_none() && form.value.is_none(),
+        collects_refusals: true,
+        ..parsed::<Schemas>(fields)?.options(source)?
+    };
+    let mut producer = producer(source, &topic.name, !form.check)?;
+    let mut plan = plan(source, &mut producer, &topic.name, options)?;
+    let partition = form.check_all(&mut plan, &mut producer, &records)?;
+    let doubts = doubts(&mut plan);
+    if form.check {
+        return Ok(
+            json!({ "partition": partition, "choices": choices(&mut plan), "doubts": doubts }),
         );
-        if let Some(json) = &json {
-            target.check_ids(&encoding, (record, json), &evidence);
-        }
-        bytes += size(record);
-        if bytes > MAX_BYTES {
-            return Err(too_large());
-        }
-        if clock.monotonic() > deadline {
-            return Err(invalid(format!("encoding the records takes more than {TIMEOUT:?}")));
-        }
     }
-    if !form.anyway && !target.doubts.is_empty() {
-        let refusal = invalid(target.doubts.join("; "));
-        return Err(Refusal { status: StatusCode::CONFLICT, ..refusal });
+    if !form.anyway && !doubts.is_empty() {
+        return Err(Refusal { status: StatusCode::CONFLICT, ..invalid(doubts.join("; ")) });
     }
-    let mut producer = producer(source, &topic.name)?;
     for (number, record) in &records {
-        let partition = target.partition(form.partition, record)?;
-        producer.send_to(partition, record, clock.wall(), *number as i64)?;
+        plan.send(&mut producer, record, *number as i64)?;
     }
+    producer.flush()?;
+    let gap = plan.finish(&mut producer, SEARCH_LIMIT, 0)?;
     let delivery = flush(producer)?;
-    let Some(error) = delivery.error else { return Ok(json!({})) };
-    let mut refusal = Refusal::from(error);
-    if delivery.count > 0 {
-        refusal.reason =
-            format!("Only {} of the records were written: {}", delivery.count, refusal.reason);
+    if let Some(error) = delivery.error {
+        let mut refusal = Refusal::from(error);
+        if delivery.count > 0 {
+            refusal.reason =
+                format!("Only {} of the records were written: {}", delivery.count, refusal.reason);
+        }
+        return Err(refusal);
     }
-    Err(refusal)
+    if let Some(reason) = gap {
+        let text = format!(
+            "The key may still have a value, because the search for it has ended early: {reason}. Use \
+             ottla produce --tombstone."
+        );
+        return Err(Refusal::new(StatusCode::BAD_GATEWAY, text));
+    }
+    Ok(json!({ "count": delivery.count, "choices": choices(&mut plan) }))
 }
 
-/// The bytes of key, value and headers.
-pub fn size(record: &NewRecord<'_>) -> usize {
-    let len = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
-    let headers = record.headers.iter().map(|(name, value)| name.len() + len(*value));
-    len(record.key) + len(record.value) + headers.sum::<usize>()
-}
-
-/// The caller checks the user's right to write.
-pub fn producer(source: &Source<'_>, topic: &str) -> Result<Producer<i64>, Refusal> {
+/// The caller checks the user's right to write. Unless it `writes`, the producer only serves a plan.
+pub fn producer(source: &Source<'_>, topic: &str, writes: bool) -> Result<Producer<i64>, Refusal> {
     let settings = ProducerSettings {
         // Whatever the page can read; the topic has its own limit.
         max_request_size: BATCH,
+        is_idempotent: writes,
         request_timeout: TIMEOUT,
         delivery_timeout: TIMEOUT,
         max_block: TIMEOUT,

@@ -5,7 +5,7 @@
 
 use ottla_client::ClientError;
 use ottla_client::producer::NewRecord;
-use ottla_formats::schemas::Part;
+use ottla_operations::write::{InputRecord, OwnPartitions, WriteError, WriteOptions};
 use ottla_records::batch::batches;
 use ottla_records::record::Record;
 use ottla_security::acl::Operation;
@@ -14,11 +14,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::changes::is_internal;
-use super::origins::{OriginCounts, origins};
-use super::produce::{Schemas, check_partition, flush, producer};
+use super::origins::OriginCounts;
+use super::produce::{doubts, flush, plan, producer, source_topic};
 use super::records::{PATIENCE, Reader, each_record};
 use super::row::RowMaker;
-use super::target::{Evidence, Target};
 use super::topics::{Ends, offsets};
 use super::transactions::Status;
 use super::{Refusal, Source, StatusCode, parsed};
@@ -77,40 +76,9 @@ pub fn count(source: &mut Source<'_>, fields: &str) -> Result<Step, Refusal> {
     Ok(Step { origins, ..step })
 }
 
-impl Form {
-    /// Returns the partition to which a dead letter returns, in a topic with `count` partitions.
-    fn original_partition(&self, record: &Record<'_>, count: usize) -> Option<i32> {
-        let origin = origins(record).into_iter().find(|it| it.topic == self.name)?;
-        origin.partition.filter(|index| self.original && (0..count as i32).contains(index))
-    }
-}
-
 /// Returns the parts of a stored record that a copy keeps.
 pub fn copy_of<'r>(record: &Record<'r>) -> NewRecord<'r> {
     NewRecord { key: record.key, value: record.value, headers: record.headers.iter().collect() }
-}
-
-/// Returns the doubts about the records of a step. They get the current time, so none expires.
-fn check(
-    source: &mut Source<'_>,
-    fields: &str,
-    form: &Form,
-    range: &Range,
-) -> Result<Value, Refusal> {
-    let topic = source.topic(Operation::Write, &form.name)?;
-    let mut target = Target::new(source, &topic);
-    let mut evidence = Evidence::of_topic(&*source.topic(Operation::Read, &range.topic)?);
-    let mut encoding = Schemas::default().encoding(source, &form.name)?;
-    let step = scan(source, fields, &mut |record, _| {
-        let copy = copy_of(record);
-        target.doubt(Part::BOTH.into_iter().filter_map(|part| encoding.advice(part, &copy)));
-        if form.original_partition(record, topic.partitions.len()).is_none() {
-            evidence.add_partition(record.key, range.partition);
-        }
-        Ok(true)
-    })?;
-    target.check_partitions(&evidence, !form.repartition)?;
-    Ok(json!({ "next": step.next, "doubts": target.doubts }))
 }
 
 pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
@@ -119,27 +87,46 @@ pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
     if is_internal(source, &form.name) {
         return Err(Refusal::new(StatusCode::FORBIDDEN, "Internal topics cannot be changed."));
     }
-    let topic = source.topic(Operation::Write, &form.name)?;
-    let partition = (!form.repartition).then_some(range.partition);
-    check_partition(source, &form.name, partition)?;
-    if form.check {
-        return check(source, fields, &form, &range);
-    }
-    let mut target = Target::new(source, &topic);
-    let mut producer = producer(source, &form.name)?;
-    let now = source.broker.parts.clock.wall();
+    source.topic(Operation::Write, &form.name)?;
+    let own_partitions = match (form.original, form.repartition) {
+        (true, _) => OwnPartitions::Automatic,
+        (false, true) => OwnPartitions::Ignored,
+        (false, false) => OwnPartitions::Kept,
+    };
+    let options = WriteOptions {
+        own_partitions,
+        source: Some(source_topic(source, &range.topic)?),
+        replaces_ids: true,
+        uses_current_time: true,
+        collects_refusals: true,
+        ..WriteOptions::default()
+    };
+    let mut producer = producer(source, &form.name, !form.check)?;
+    let mut plan = plan(source, &mut producer, &form.name, options)?;
+    plan.decide(&mut producer, true)?;
     let mut count = 0;
     let mut bytes = 0;
     let mut after_sent = None;
     let step = scan(source, fields, &mut |record, _| {
-        let copy = copy_of(record);
-        let given = form.original_partition(record, topic.partitions.len()).or(partition);
-        producer.send_to(target.partition(given, &copy)?, &copy, now, record.offset.0)?;
+        let copy = InputRecord::copied(copy_of(record), range.partition, record.timestamp);
+        let done = match form.check {
+            true => plan.check(&mut producer, &copy),
+            false => plan.send(&mut producer, &copy, record.offset.0),
+        };
+        done.map_err(|error| match error {
+            WriteError::Client(error) => error,
+            refusal => {
+                ClientError::refused(ottla_protocol::ErrorCode::InvalidRecord, refusal.to_string())
+            }
+        })?;
         after_sent = Some(record.offset.0 + 1);
         count += 1;
         bytes += record.body_len;
         Ok(count < STEP_RECORDS && bytes < STEP_BYTES)
     });
+    if form.check {
+        return Ok(json!({ "next": step?.next, "doubts": doubts(&mut plan) }));
+    }
     let mut response = json!(flush(producer)?);
     response["next"] = match step {
         Ok(step) => step.next.into(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ottla_formats::dead_letters::Origin;
 use ottla_formats::filter::numbers::{float, guess_integer, header_number, integer};
 use ottla_formats::filter::{Filter, MAX_QUERY_BYTES, fields};
 use ottla_formats::internal_records::Decoder as InternalDecoder;
@@ -15,7 +16,7 @@ use ottla_schemas::Notation;
 use ottla_system::sys::clock::Clock;
 use serde::{Deserialize, Serialize};
 
-use super::origins::{Origin, origins};
+use super::origins::origins;
 use super::schemas::parse_files;
 use super::transactions::Status;
 use super::{Refusal, StatusCode};
@@ -152,7 +153,7 @@ impl Content {
         Self { schema: Some(schema), kind: None, text: json.ok() }
     }
 
-    fn by_registry(Decoded { id, schema, json, message }: Decoded) -> Self {
+    fn by_registry(Decoded { id, schema, json, message, .. }: Decoded) -> Self {
         let schema = FieldSchema {
             id: id.to_string(),
             message,

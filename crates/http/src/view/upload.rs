@@ -11,14 +11,14 @@ use ottla_client::producer::{NewRecord, Producer};
 use ottla_formats::reader::{
     Counts, Item, JsonRecord, Layout, OrderCheck, Place, ReadError, Reader, Unit, without_blanks,
 };
-use ottla_formats::schemas::{Encoding, Part};
+use ottla_operations::write::{
+    InputRecord, OwnPartitions, Problem, Survey, WriteOptions, WritePlan,
+};
 use ottla_security::acl::Operation;
-use ottla_types::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::produce::{Delivery, MAX_BYTES, Schemas, flush, producer, size};
-use super::target::{Evidence, Target};
+use super::produce::{Delivery, MAX_BYTES, Schemas, choices, doubts, flush, plan, producer};
 use super::upload_format::{Format, suggest};
 use super::{Refusal, Source, parsed};
 
@@ -50,6 +50,11 @@ struct Form {
     /// Nothing is written.
     #[serde(default)]
     check: bool,
+    /// A check has learned this about the whole file.
+    survey: Option<String>,
+    /// The user wants the records written in spite of doubts.
+    #[serde(default)]
+    anyway: bool,
 }
 
 /// How far a file has been read. Any values are harmless: they only begin another file.
@@ -60,7 +65,7 @@ struct State {
     records: u32,
     /// In base64.
     unread: String,
-    evidence: Evidence,
+    survey: Survey,
 }
 
 #[derive(Default, Serialize)]
@@ -71,7 +76,11 @@ struct Response {
     first: Option<String>,
     /// A check finds these reasons not to write the file.
     doubts: Vec<String>,
+    /// These say how the records are placed and encoded.
+    choices: Vec<String>,
     state: Option<String>,
+    /// The last piece of a check has this for the requests that write.
+    survey: Option<String>,
     /// Why nothing more can be read, although records may have been written.
     stopped: Option<String>,
     /// Records are tagged with their numbers in the file.
@@ -103,27 +112,45 @@ pub fn upload(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let Some(format) = form.format else {
         return Ok(json!({ "format": suggest(&form.file, &data) }));
     };
+    let whole = form.survey.as_deref().map(serde_json::from_str::<Survey>).transpose();
+    let whole = whole.map_err(|_| bad_request("The survey is invalid."))?;
+    let is_surveyed = whole.is_some();
+    let options = WriteOptions {
+        own_partitions: if form.repartition {
+            OwnPartitions::Ignored
+        } else {
+            OwnPartitions::Automatic
+        },
+        uses_current_time: form.restamp,
+        collects_refusals: form.check || form.anyway,
+        // The survey has seen these records, and would take them for older ones.
+        allowed: Vec::from_iter(is_surveyed.then_some(Problem::KeyOrder)),
+        survey: whole.unwrap_or(state.survey),
+        ..parsed::<Schemas>(fields)?.options(source)?
+    };
+    let mut producer = producer(source, &topic.name, !form.check)?;
+    let mut plan = plan(source, &mut producer, &topic.name, options)?;
+    if is_surveyed {
+        plan.decide(&mut producer, true)?;
+    }
     let mut upload = Upload {
-        source,
         form: &form,
         format,
-        encoding: parsed::<Schemas>(fields)?.encoding(source, &topic.name)?,
-        producer: (!form.check).then(|| producer(source, &topic.name)).transpose()?,
+        plan,
+        producer,
         order: OrderCheck::default(),
-        target: Target::new(source, &topic),
-        evidence: state.evidence,
         deadline: source.broker.parts.clock.monotonic() + TIME_LIMIT,
         response: Response { read: state.records as usize, ..Response::default() },
     };
     let counts = Counts { lines: state.lines as usize, items: state.items as usize };
     let result = upload.read(counts, data);
+    let Upload { mut plan, mut producer, mut response, .. } = upload;
     if form.check && matches!(result, Ok(None)) {
-        upload.target.check_partitions(&upload.evidence, !form.repartition)?;
+        plan.decide(&mut producer, true)?;
+        response.survey = Some(json!(plan.take_survey(&producer)).to_string());
     }
-    let mut response = Response { doubts: upload.target.doubts, ..upload.response };
-    if let Some(producer) = upload.producer {
-        response.delivery = flush(producer)?;
-    }
+    (response.doubts, response.choices) = (doubts(&mut plan), choices(&mut plan));
+    response.delivery = flush(producer)?;
     match result {
         Ok(state) => response.state = state.map(|state| json!(state).to_string()),
         Err(reason) if form.check || response.read == 0 => {
@@ -135,15 +162,11 @@ pub fn upload(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
 }
 
 struct Upload<'u, 's> {
-    source: &'u Source<'s>,
     form: &'u Form,
     format: Format,
-    encoding: Encoding<'s>,
-    /// `None` for a check.
-    producer: Option<Producer<i64>>,
+    plan: WritePlan<'s>,
+    producer: Producer<i64>,
     order: OrderCheck,
-    target: Target,
-    evidence: Evidence,
     deadline: Duration,
     response: Response,
 }
@@ -179,14 +202,15 @@ impl Upload<'_, '_> {
         }
         let [lines, items, records] =
             [counts.lines, counts.items, self.response.read].map(|it| it as u32);
-        let evidence = std::mem::take(&mut self.evidence);
-        Ok(State { lines, items, records, unread: URL_SAFE.encode(unread), evidence })
+        let survey = self.plan.take_survey(&self.producer);
+        Ok(State { lines, items, records, unread: URL_SAFE.encode(unread), survey })
     }
 
     fn take(&mut self, Item { place, text, schema }: Item<'_>) -> Result<(), ReadError> {
         let text = text.map_err(|_| place.error(TOO_LARGE))?;
         if let Some(schema) = schema {
-            self.encoding.check_container(schema).map_err(|reason| place.error(reason))?;
+            let checked = self.plan.check_container(&mut self.producer, schema);
+            checked.map_err(|error| place.error(error.to_string()))?;
         }
         let written = match (self.format, place.unit == Unit::AvroRecord) {
             (Format::Avro, true) => self.write(text, place),
@@ -203,21 +227,9 @@ impl Upload<'_, '_> {
         written.map_err(|reason| place.error(reason))
     }
 
-    fn check(&mut self, record: &NewRecord<'_>, json: &JsonRecord) {
-        let Self { source, target, encoding, evidence, .. } = self;
-        target.check_fields(source, json, encoding.encodes(Part::Value), evidence);
-        target.check_ids(encoding, (record, json), evidence);
-        if !self.form.restamp {
-            target.check_timestamp(json, source.broker.parts.clock.wall());
-        }
-        if let Some(partition) = json.partition {
-            evidence.add_partition(record.key, partition);
-        }
-    }
-
     fn write(&mut self, text: &[u8], place: Place) -> Result<(), String> {
-        let clock = &self.source.broker.parts.clock;
-        if self.response.read >= MAX_FILE_RECORDS || clock.monotonic() > self.deadline {
+        let now = self.producer.client().clock().monotonic();
+        if self.response.read >= MAX_FILE_RECORDS || now > self.deadline {
             return Err("the file has too many records for this page. Use ottla produce".into());
         }
         let has_records = matches!(self.format, Format::Records | Format::Decoded);
@@ -225,41 +237,22 @@ impl Upload<'_, '_> {
         if let Some(json) = &mut json {
             self.order.check(json);
         }
-        let mut buffers = Default::default();
-        let mut record = match &json {
-            Some(json) => json.record(),
-            None => NewRecord { value: Some(text), ..NewRecord::default() },
+        let input = match &json {
+            Some(json) => InputRecord::of_json(json),
+            None if place.unit == Unit::File => InputRecord::of_file(text),
+            None => InputRecord::typed(NewRecord { value: Some(text), ..NewRecord::default() }),
         };
-        let partition =
-            json.as_ref().and_then(|it| it.partition).filter(|_| !self.form.repartition);
-        if let Some(index) = partition
-            && self.source.image.partition(&self.form.name, index).is_none()
-        {
-            return Err(format!("the topic has no partition {index}"));
-        }
-        if self.form.check {
-            self.target.doubt(self.encoding.apply(&mut record, &mut buffers)?);
-            json.iter().for_each(|json| self.check(&record, json));
-        } else {
-            self.encoding.encode(&mut record, &mut buffers)?;
-        }
-        let response = &mut self.response;
-        if size(&record) > MAX_BYTES {
-            return Err(TOO_LARGE.into());
-        }
+        let Self { plan, producer, response, .. } = self;
+        let done = match self.form.check {
+            true => plan.check(producer, &input),
+            false => plan.send(producer, &input, response.read as i64 + 1),
+        };
+        done.map_err(|error| error.to_string())?;
         if response.read == 0 {
             let text = if has_records { &without_blanks(text) } else { text };
             let start = String::from_utf8_lossy(&text[..text.len().min(SHOWN_BYTES)]);
             response.first =
                 Some(start.into_owned() + if text.len() > SHOWN_BYTES { "…" } else { "" });
-        }
-        if let Some(producer) = &mut self.producer {
-            let own = json.as_ref().and_then(|it| it.timestamp).filter(|_| !self.form.restamp);
-            let timestamp = own.map_or_else(|| clock.wall(), Timestamp);
-            let sent = self.target.partition(partition, &record).and_then(|partition| {
-                producer.send_to(partition, &record, timestamp, response.read as i64 + 1)
-            });
-            sent.map_err(|error| error.to_string())?;
         }
         response.read += 1;
         Ok(())

@@ -161,9 +161,6 @@ impl Encoder<'_> {
             None => None,
         };
         let bytes = if let Some(bytes) = encoded {
-            if is_decimal_text && self.notation != Notation::Editable {
-                self.doubt(DoubtKind::DecimalAsDigits, value);
-            }
             self.budget.spend(bytes.len().pow(2) / 16)?;
             bytes
         } else {

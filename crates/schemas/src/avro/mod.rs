@@ -158,6 +158,29 @@ impl Schema {
         matches!(self.types[self.root].kind, Kind::Union(_))
     }
 
+    /// Returns the types that a record can have: the branches of an outermost union, or the only type.
+    fn outer_types(&self) -> impl Iterator<Item = &Type> {
+        let ids = match &self.types[self.root].kind {
+            Kind::Union(branches) => &branches[..],
+            _ => std::slice::from_ref(&self.root),
+        };
+        ids.iter().map(|id| &self.types[*id])
+    }
+
+    pub fn has_type(&self, name: &str) -> bool {
+        self.outer_types().any(|it| it.label() == name)
+    }
+
+    pub fn record_types(&self) -> Vec<String> {
+        let records = self.outer_types().filter(|it| matches!(it.kind, Kind::Record { .. }));
+        records.map(|it| it.label().to_owned()).collect()
+    }
+
+    pub fn type_of(&self, mut payload: &[u8]) -> Option<&str> {
+        let branch = if self.is_union() { long(&mut payload).ok()??.try_into().ok()? } else { 0 };
+        self.outer_types().nth(branch).map(Type::label)
+    }
+
     pub fn field_names(&self) -> Vec<String> {
         let Kind::Record { fields, .. } = &self.types[self.root].kind else { return Vec::new() };
         fields.keys().cloned().collect()

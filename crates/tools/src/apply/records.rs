@@ -4,7 +4,9 @@ use ottla_client::Client;
 use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
 use ottla_formats::apply::{ClusterTopic, NewTopic, Risk};
 use ottla_formats::folder::{Folder, Target, Topic};
+use ottla_formats::schemas::Part;
 use ottla_formats::timestamps::Timestamps;
+use ottla_operations::write::{InputRecord, Problem, WriteOptions, WritePlan};
 use ottla_records::batch::HEADER_LEN;
 use ottla_records::record::Record;
 use ottla_types::{SortedMap, Timestamp};
@@ -103,7 +105,11 @@ pub fn load(
     let mut producer =
         Producer::new(client.fork(), &new.topic, settings.clone()).map_err(|it| it.to_string())?;
     producer.allow_larger_batches();
-    producer.connect().map_err(|it| it.to_string())?;
+    // The folder has encoded and placed its records, and `check` has compared them with the topic.
+    let allowed = vec![Problem::Expired, Problem::TooLarge];
+    let options = WriteOptions { raw: Part::BOTH.into(), allowed, ..WriteOptions::default() };
+    let mut plan = WritePlan::new(&mut producer, &new.topic, true, None, options)
+        .map_err(|it| it.to_string())?;
     let first_error = |producer: &mut Producer<()>| {
         producer
             .outcomes()
@@ -121,9 +127,9 @@ pub fn load(
             value: record.value,
             headers: record.headers.iter().collect(),
         };
-        producer
-            .send_to(Some(partition), &copy, record.timestamp, ())
-            .map_err(|it| it.to_string())?;
+        let mut input = InputRecord::copied(copy, partition, record.timestamp);
+        input.is_copy = false;
+        plan.send(&mut producer, &input, ()).map_err(|it| it.to_string())?;
         first_error(&mut producer)
     })?;
     producer.commit().map_err(|it| it.to_string())?;

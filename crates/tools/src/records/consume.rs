@@ -12,8 +12,9 @@ use clap::{Parser, value_parser};
 use ottla_client::Client;
 use ottla_client::consumer::{Consumer, FetchSettings, Loss, Losses, Reset, Source};
 use ottla_client::groups::committed;
+use ottla_formats::key_type::KeyType;
 use ottla_formats::reader::check_partition;
-use ottla_formats::schemas::{Decoder, Part, SchemaFile};
+use ottla_formats::schemas::{Decoder, Part, SchemaFile, SchemaHashes};
 use ottla_formats::units::duration;
 use ottla_schemas::Notation;
 use ottla_system::sys::clock::wall_now;
@@ -28,11 +29,11 @@ use super::range::{Offsets, Plan, Selection, Window};
 use super::sorter::Sorter;
 use super::text_format::{TextFormat, template};
 use super::time_limit::{STOP_GRACE, TimeLimit};
-use super::topic_options::{ClusterOptions, look_up, separator};
+use super::topic_options::{ClusterOptions, key_type, look_up, separator};
 use crate::client_config::ClientConfig;
 use crate::dates::past_millis;
 use crate::progress::Progress;
-use crate::schemas::options::{FileOptions, RegistryOption};
+use crate::schemas::options::{FileOptions, RegistryOption, registry_of_records};
 use crate::target::services::expects_registry;
 use crate::topics::names::TopicPattern;
 use crate::{Console, Failure, Given, Properties, Syntax, Tool, end_if_signalled, set};
@@ -122,6 +123,9 @@ pub struct Options {
     /// Print each record as one line of JSON, which `ottla produce --json` can read.
     #[arg(long, group = "output")]
     json: bool,
+    /// Print keys as this type: int or long for Java's binary numbers, or string.
+    #[arg(long, value_name = "TYPE", value_parser = key_type, conflicts_with = "key_schema")]
+    key_type: Option<KeyType>,
     /// Write to this file instead of standard output. An existing file is overwritten.
     #[arg(long = "output", value_name = "FILE")]
     output_file: Option<PathBuf>,
@@ -189,13 +193,14 @@ impl Options {
     ) -> Result<(), Failure> {
         let filtering = self.filters.parse()?;
         let mut config = ClientConfig::new(&self.properties()?);
+        self.files.require_files()?;
         let files = self.files.read(console)?;
         let decodes = self.decode || self.registry.is_given() || self.avro_json && files.is_empty();
         let registry = decodes.then(|| self.registry.client(&mut config)).transpose()?;
         let is_terminal = self.output().is_none() && io::stdout().is_terminal();
         let format = self.output_format(is_terminal);
         self.check_decoding(&format, &files, decodes)?;
-        let registry_config = decodes.then(|| config.clone());
+        let registry_config = config.clone();
         let (mut consumer, gaps_at_end) = self.consumer(config, limit, console)?;
         // A mistake in the other options must not empty the file.
         let mut file = self.output().map(create).transpose()?;
@@ -220,9 +225,14 @@ impl Options {
         };
         printer.decoding =
             (decodes || !files.is_empty()).then(|| Decoding::new(decoder, files, notation, policy));
-        if let Some((decoding, config)) = printer.decoding.as_mut().zip(registry_config) {
-            decoding.expects_registry = expects_registry(consumer.client(), &config);
+        if let Some(decoding) = &mut printer.decoding {
+            decoding.expects_registry =
+                !decodes || expects_registry(consumer.client(), &registry_config);
+            decoding.skips_keys = self.key_type.is_some();
         }
+        printer.key_type = self.key_type;
+        printer.hashes = (self.json)
+            .then(|| SchemaHashes::new(registry_of_records(consumer.client(), registry_config)));
         // A group ends at offsets instead, because it must not commit records that it has skipped.
         printer.window = Window::new(self.selection()).filter(|_| !consumer.is_in_group());
         printer.filtering = filtering;

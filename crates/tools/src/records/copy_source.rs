@@ -107,16 +107,6 @@ impl Destination<'_> {
     }
 }
 
-/// Returns the number of partitions of the record's own topic, if this cluster is the one that the record
-/// was read from. `topic` stands in for a record that names none.
-pub fn origin_count(client: &Client, topic: &str, sample: &JsonRecord) -> Option<i32> {
-    let (client, origin) = (&mut client.fork(), sample.topic.as_deref().unwrap_or(topic));
-    if !is_stored(client, origin, sample)? {
-        return None;
-    }
-    look_up(client, origin, false).ok()?
-}
-
 fn is_stored(client: &mut Client, topic: &str, sample: &JsonRecord) -> Option<bool> {
     let count = look_up(client, topic, false).ok()?.unwrap_or(0);
     has_record(client, topic, count, sample)

@@ -21,6 +21,8 @@ const ADVICE: &str = "Add --partial to print such records too, as far as they ca
 pub struct Decoded {
     pub json: String,
     pub is_protobuf: bool,
+    /// This is the record's type, if a registry's schema has decoded it.
+    pub type_name: Option<String>,
 }
 
 /// `Undecodable` is a sentence that names a key or value, and says why it cannot be decoded.
@@ -67,6 +69,8 @@ pub struct Decoding {
     registry_error: Option<RegistryError>,
     /// False if nobody has named or announced a registry, so that there may be none.
     pub expects_registry: bool,
+    /// The user has named the type of the keys, so they have no schema.
+    pub skips_keys: bool,
 }
 
 impl Decoding {
@@ -89,6 +93,7 @@ impl Decoding {
             left_out: 0,
             registry_error: None,
             expects_registry: true,
+            skips_keys: false,
         }
     }
 
@@ -99,8 +104,8 @@ impl Decoding {
         record: &Record<'_>,
         part: Part,
         console: &mut Console<'_>,
-    ) -> Decode<String> {
-        Ok(self.judge(name, record, part, self.notation, console)?.map(|decoded| decoded.json))
+    ) -> Decode<Decoded> {
+        self.judge(name, record, part, self.notation, console)
     }
 
     /// Decodes a part as the web UI does, whatever notation is printed.
@@ -148,6 +153,9 @@ impl Decoding {
         notation: Notation,
         console: &mut Console<'_>,
     ) -> Decode<Decoded> {
+        if part == Part::Key && self.skips_keys {
+            return Ok(None);
+        }
         let is_partial = self.policy.is_partial();
         let stored = if part == Part::Key { record.key } else { record.value };
         let problem = match self.decode(&name.topic, record, part, notation) {
@@ -224,7 +232,7 @@ impl Decoding {
             let is_protobuf = file.message.is_some();
             let decoded = file
                 .decode_with(bytes?, notation, !self.policy.is_partial())
-                .map(|(json, _)| Decoded { json, is_protobuf });
+                .map(|(json, _)| Decoded { json, is_protobuf, type_name: None });
             return Some(decoded.map_err(|error| (format!("{}: {error}", file.name), false)));
         }
         let decoder = self.decoder.as_mut()?;
@@ -232,7 +240,10 @@ impl Decoding {
         decoder.set_notation(notation);
         let decoded = decoder.decode(record, part)?;
         let error = match decoded.json {
-            Ok(json) => return Some(Ok(Decoded { json, is_protobuf: decoded.message.is_some() })),
+            Ok(json) => {
+                let is_protobuf = decoded.message.is_some();
+                return Some(Ok(Decoded { json, is_protobuf, type_name: decoded.type_name }));
+            }
             Err(error) => error,
         };
         let cause = format!("schema {}: {error}", decoded.id);

@@ -55,7 +55,7 @@ pub trait ItemSender {
     ) -> Result<(), Failure>;
 
     /// Gets the schema of an Avro container before its records.
-    fn check_container(&self, _: &Schema) -> Result<(), String> {
+    fn check_container(&mut self, _: &mut Producer<usize>, _: &Schema) -> Result<(), String> {
         Ok(())
     }
 
@@ -70,6 +70,11 @@ pub trait ItemSender {
         _: Preview<'_>,
         _: &mut Console<'_>,
     ) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// All records of the input have an outcome. This may send more.
+    fn finish(&mut self, _: &mut Producer<usize>, _: &mut Console<'_>) -> Result<(), Failure> {
         Ok(())
     }
 
@@ -202,6 +207,8 @@ impl LineWriter<'_, '_, '_> {
         // The lines before an invalid one are still produced.
         if !matches!(read, Err(Failure::Client(_))) {
             self.producer.flush()?;
+            self.input.sender.finish(&mut self.producer, self.console)?;
+            self.producer.flush()?;
         }
         self.report_outcomes()?;
         read?;
@@ -322,7 +329,10 @@ impl LineWriter<'_, '_, '_> {
         }
         self.last = place;
         if let Some(schema) = schema {
-            self.input.sender.check_container(schema).map_err(|reason| place.error(reason))?;
+            self.input
+                .sender
+                .check_container(&mut self.producer, schema)
+                .map_err(|reason| place.error(reason))?;
         }
         let text = match text {
             Ok(text) => text,

@@ -6,12 +6,15 @@ use std::sync::Arc;
 
 use ottla_client::consumer::Consumer;
 use ottla_client::fetch::Fetched;
-use ottla_formats::schemas::Part;
+use ottla_client::producer::NewRecord;
+use ottla_formats::json_lines::add_field;
+use ottla_formats::key_type::KeyType;
+use ottla_formats::schemas::{Part, SchemaHashes};
 use ottla_records::record::Record;
 use ottla_types::TopicPartition;
 
 use super::console_format::{Format, OUTPUT_CHUNK_BYTES, PRINT_TURN};
-use super::decoding::{Decoding, Undecodable, suggest_decoding};
+use super::decoding::{Decoded, Decoding, Undecodable, suggest_decoding};
 use super::filtering::Filtering;
 use super::range::Window;
 use super::sorter::Sorter;
@@ -23,6 +26,10 @@ pub struct Printer {
     pub window: Option<Window>,
     pub decoding: Option<Decoding>,
     pub filtering: Option<Filtering>,
+    /// Keys of its size are printed as numbers.
+    pub key_type: Option<KeyType>,
+    /// This is set for lines of JSON, which say what their schema ids stand for.
+    pub hashes: Option<SchemaHashes<'static>>,
     /// If there is one, it gets the output, until [`Self::print_sorted`].
     pub sorter: Option<Sorter>,
     /// True until the user has been told about `--decode`, if a person is reading raw records.
@@ -42,6 +49,8 @@ impl Printer {
             window: None,
             decoding: None,
             filtering: None,
+            key_type: None,
+            hashes: None,
             sorter: None,
             suggests_decoding: false,
             skips_errors,
@@ -100,7 +109,7 @@ impl Printer {
             if is_paused || self.count >= self.max_count {
                 return Ok(false);
             }
-            let [key, value] = match self.select(&name, record, console) {
+            let decoded = match self.select(&name, record, console) {
                 Ok(Some(decoded)) => decoded,
                 skipped => {
                     if let (Err(reason), Some(decoding)) = (skipped, &mut self.decoding) {
@@ -114,9 +123,10 @@ impl Printer {
                 self.suggests_decoding = false;
             }
             let mut record = *record;
+            let [key, value] =
+                decoded.each_ref().map(|it| it.as_ref().map(|it| it.json.as_bytes()));
+            (record.key, record.value) = (key.or(record.key), value.or(record.value));
             if self.decoding.is_some() {
-                record.key = key.as_deref().map(str::as_bytes).or(record.key);
-                record.value = value.as_deref().map(str::as_bytes).or(record.value);
                 // The registry may have been slow.
                 is_paused = pauses();
             }
@@ -128,6 +138,7 @@ impl Printer {
                 // The cause may be a registry that has timed out.
                 is_paused = pauses();
             }
+            self.add_schemas(&name, &record, &decoded);
             if let Some(sorter) = &mut self.sorter {
                 let added = sorter.add(&name, record.timestamp, &self.buffer);
                 self.buffer.clear();
@@ -140,6 +151,27 @@ impl Printer {
         })
     }
 
+    /// Adds to a line of JSON the types of its decoded parts, and the hashes of the other parts' schemas.
+    fn add_schemas(
+        &mut self,
+        name: &TopicPartition,
+        record: &Record<'_>,
+        decoded: &[Option<Decoded>; 2],
+    ) {
+        let Some(hashes) = &mut self.hashes else { return };
+        for (part, decoded) in Part::BOTH.into_iter().zip(decoded) {
+            if let Some(type_name) = decoded.as_ref().and_then(|it| it.type_name.as_deref()) {
+                add_field(part, "type", type_name, &mut self.buffer);
+            } else if decoded.is_none() && part.split_stored(record).is_some() {
+                let headers = record.headers.iter().collect();
+                let stored = NewRecord { key: record.key, value: record.value, headers };
+                if let Some(hash) = hashes.of(&name.topic, part, &stored) {
+                    add_field(part, "schema_hash", hash, &mut self.buffer);
+                }
+            }
+        }
+    }
+
     /// Returns `None` if the record is not wanted. Otherwise, this counts it, and returns the JSON of its
     /// key and value where they are decoded.
     fn select(
@@ -147,7 +179,7 @@ impl Printer {
         name: &TopicPartition,
         record: &Record<'_>,
         console: &mut Console<'_>,
-    ) -> Result<Option<[Option<String>; 2]>, Undecodable> {
+    ) -> Result<Option<[Option<Decoded>; 2]>, Undecodable> {
         if self.window.as_mut().is_some_and(|window| !window.admits(name, record)) {
             return Ok(None);
         }
@@ -157,12 +189,16 @@ impl Printer {
             return Ok(None);
         }
         self.count += 1;
-        let Some(decoding) = &mut self.decoding else { return Ok(Some([None, None])) };
+        let number = self.key_type.zip(record.key).and_then(|(kind, key)| {
+            let json = kind.decode(key)?.to_string();
+            Some(Decoded { json, is_protobuf: false, type_name: Some(kind.class().to_owned()) })
+        });
+        let Some(decoding) = &mut self.decoding else { return Ok(Some([number, None])) };
         let mut json = |part, is_omitted| match is_omitted {
             true => Ok(None),
             false => decoding.json(name, record, part, console),
         };
-        let key = json(Part::Key, self.format.omits_keys())?;
+        let key = json(Part::Key, self.format.omits_keys())?.or(number);
         Ok(Some([key, json(Part::Value, self.format.omits_values())?]))
     }
 

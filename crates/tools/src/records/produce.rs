@@ -9,21 +9,20 @@ use clap::{Args, Parser, value_parser};
 use ottla_client::Client;
 use ottla_client::partitioner::KeyHash;
 use ottla_client::producer::{Partitioner, Producer, ProducerSettings};
-use ottla_formats::escape::visible;
+use ottla_formats::key_type::KeyType;
 use ottla_formats::reader::{Layout, MAX_EXPANSION, OrderCheck};
-use ottla_formats::schemas::{Encoder, Encoding, Part};
+use ottla_formats::schemas::{Encoder, Part};
+use ottla_operations::write::{METADATA_MAX_AGE, OwnPartitions, WriteOptions, WritePlan};
 use ottla_schemas::{Format, Notation};
 use ottla_system::sys::os::terminal::END_OF_INPUT;
 
 use super::allowed::Allow;
 use super::copy_source::Destination;
-use super::copy_target::{CopyTarget, METADATA_MAX_AGE};
 use super::line_doubts::LineDoubts;
 use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Origin, write_lines};
 use super::pacer::Pacer;
-use super::record_checks::RecordChecks;
-use super::record_sender::{RecordSender, SenderProgress};
-use super::topic_options::{ClusterOptions, look_up, separator};
+use super::record_sender::{RecordSender, SenderProgress, failure_of_topic};
+use super::topic_options::{ClusterOptions, key_type, look_up, separator};
 use crate::client_config::ClientConfig;
 use crate::client_config::property::Source;
 use crate::schemas::options::{EncodingOptions, Registry, adviser_of_broker};
@@ -33,6 +32,8 @@ use crate::{Console, Failure, Given, Properties, Syntax, Tool, lookup, set};
 /// Brokers do not tell whether they are creating a topic, so only time does.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(3);
 
+const NEEDS_AVRO: &str = "--avro-json needs the subject or file of an Avro schema";
+
 /// Write records to a topic: by default, one record for each line of standard input.
 #[derive(Debug, Parser)]
 #[command(after_help = "Examples:
@@ -40,10 +41,8 @@ const CREATION_TIMEOUT: Duration = Duration::from_secs(3);
   ottla produce prices --key book --tombstone
   ottla produce orders --input orders.txt --rate 50
   ottla produce orders --documents --input order.json
-  ottla produce orders --subject orders-value --input orders.avro
-  ottla consume orders -b old:9092 -e --json |
-    ottla produce orders -b new:9092 --json \\
-      --schemas-from http://old:8081 --schema-registry http://new:8081")]
+  ottla produce accounts --key 42 --key-type long --input account.json
+  ottla produce orders --json --input backup.jsonl")]
 pub struct Options {
     /// The name of the topic.
     #[arg(value_name = "TOPIC", required_unless_present = "topic")]
@@ -90,13 +89,17 @@ pub struct RecordOptions {
     /// Write each line as one record, and treat a lone carriage return as a line ending too.
     #[arg(long, group = "framing", conflicts_with = "json")]
     pub cr_lines: bool,
-    /// Write a null value, which deletes its key from a compacted topic. Without --key, each line of
-    /// the input is a key.
+    /// Write a null value, which deletes its key from a compacted topic, in each partition that has
+    /// it. Without --key, each line of the input is a key.
     #[arg(long, conflicts_with_all = ["documents", "array", "file", "json", "key_separator", "value_schema"])]
     pub tombstone: bool,
     /// Use this key for all records.
     #[arg(short, long)]
     pub key: Option<String>,
+    /// Write keys as this type: int or long for Java's binary numbers, or string. By default, numbers
+    /// are binary if the topic's recent keys are.
+    #[arg(long, value_name = "TYPE", value_parser = key_type, conflicts_with = "key_schema")]
+    key_type: Option<KeyType>,
     /// Split each line into key and value at this separator. Use '\t' for a tab.
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = separator)]
     #[arg(conflicts_with_all = ["key", "json"])]
@@ -104,7 +107,8 @@ pub struct RecordOptions {
     /// Add this header to all records; may be repeated.
     #[arg(short = 'H', long, value_name = "NAME=VALUE")]
     pub header: Vec<String>,
-    /// Write all records to this partition. By default, the key determines the partition.
+    /// Write all records to this partition. By default, a key goes where the topic's other
+    /// producers put it.
     #[arg(short, long, value_name = "N", value_parser = value_parser!(i32).range(0..))]
     pub partition: Option<i32>,
     /// Read whole records as JSON objects with fields such as "key" and "value", or as an array of
@@ -164,18 +168,6 @@ impl Tool for Options {
             sender: &mut sender,
         };
         let count = write_lines(producer, input, console)?;
-        let partitions = sender.progress.partition_count;
-        if sender.checks.leaves_partitions_unused(partitions) {
-            console.note(&format!(
-                "Each record has kept its partition. --repartition uses all {partitions} partitions."
-            ));
-        }
-        if let Some(error) = &sender.checks.registry_refusal {
-            let error = visible(&error.to_string());
-            console.note(&format!(
-                "The records were not compared with the subjects of {topic}: {error}"
-            ));
-        }
         if io::stderr().is_terminal() {
             let plural = if count == 1 { "" } else { "s" };
             console.note(&format!("Wrote {count} record{plural} to {topic}."));
@@ -203,7 +195,7 @@ impl Options {
         config: &mut ClientConfig,
         console: &mut Console<'_>,
     ) -> Result<Vec<Encoder>, Failure> {
-        let encoders = self.encoding.encoders(self.topic(), config, console)?;
+        let encoders = self.encoding.encoders(self.topic(), self.records.json, config, console)?;
         let RecordOptions { key, key_separator, json, tombstone, .. } = &self.records;
         let has_keys = key.is_some() || key_separator.is_some() || *json || *tombstone;
         if !has_keys && encoders.iter().any(|encoder| encoder.part() == Part::Key) {
@@ -211,15 +203,18 @@ impl Options {
                 "a schema for keys needs --key, --key-separator or --json".into(),
             ));
         }
-        if !self.avro_json {
-            return Ok(encoders);
+        if !has_keys && self.records.key_type.is_some() {
+            return Err(Failure::Usage("--key-type needs --key, --key-separator or --json".into()));
         }
-        if encoders.iter().all(|encoder| encoder.format() != Format::Avro) {
-            return Err(Failure::Usage(
-                "--avro-json needs the subject or file of an Avro schema".into(),
-            ));
+        let has_avro = encoders.iter().any(|encoder| encoder.format() == Format::Avro);
+        if self.avro_json && !encoders.is_empty() && !has_avro {
+            return Err(Failure::Usage(NEEDS_AVRO.into()));
         }
-        Ok(encoders.into_iter().map(|encoder| encoder.with_notation(Notation::Avro)).collect())
+        Ok(encoders.into_iter().map(|encoder| encoder.with_notation(self.notation())).collect())
+    }
+
+    fn notation(&self) -> Notation {
+        if self.avro_json { Notation::Avro } else { Notation::Plain }
     }
 
     /// Fails if an option would make a setting after `-X` pointless.
@@ -243,26 +238,40 @@ impl Options {
         Ok(())
     }
 
-    /// Also returns true if a registry is known to exist. The broker's own replaces `adviser`, unless
-    /// the user has named that.
-    fn advised_encoding(
+    /// Returns the registry that has the topic's subjects, and true if it is known to exist. The broker's
+    /// own replaces `assumed`, unless the user has named that.
+    fn registry(
         &self,
-        (encoders, max_bytes): (Vec<Encoder>, usize),
-        adviser: Option<Registry>,
+        assumed: Option<Registry>,
         client: &mut Client,
         config: ClientConfig,
-    ) -> (Encoding<'static>, bool) {
+    ) -> (Option<Registry>, bool) {
         let is_named = config.text(REGISTRY_SETTING).is_some();
         let is_raw = Part::BOTH.iter().all(|part| self.encoding.raw_parts().contains(part));
         let own = if is_named || is_raw { None } else { adviser_of_broker(client, config) };
-        let has_registry = is_named || own.is_some();
-        let (adviser, error) = match own.transpose() {
-            Ok(own) => (own.or(adviser), None),
-            Err(error) => (None, Some(error)),
+        let exists = is_named || own.is_some();
+        (own.or(assumed), exists)
+    }
+
+    fn write_options(&self, encoders: Vec<Encoder>) -> WriteOptions<'static> {
+        let options = &self.records;
+        let own_partitions = match options.repartition {
+            true => OwnPartitions::Ignored,
+            false if options.allow.contains(&Allow::SplitKeys) => OwnPartitions::Kept,
+            false => OwnPartitions::Automatic,
         };
-        let mut encoding = Encoding::new(encoders, max_bytes, self.topic(), adviser);
-        encoding.adviser_error = error;
-        (encoding, has_registry)
+        WriteOptions {
+            partition: options.partition,
+            own_partitions,
+            key_type: options.key_type,
+            encoders,
+            types: self.encoding.types(),
+            notation: self.notation(),
+            raw: self.encoding.raw_parts(),
+            deletes_keys: options.tombstone,
+            allowed: options.allow.iter().flat_map(|it| it.problems()).copied().collect(),
+            ..WriteOptions::default()
+        }
     }
 
     /// Also returns the most bytes of an item. A missing topic is not created yet.
@@ -281,7 +290,6 @@ impl Options {
         settings.partitioner = partitioner(&config, settings.partitioner)?;
         let max_bytes = settings.max_request_size;
         let encoders = self.encoders(&mut config, console)?;
-        let has_encoders = !encoders.is_empty();
         let cluster = self.cluster.name(&config)?;
         let adviser = self.encoding.adviser(cluster.is_default(), &mut config);
         let copier = self.encoding.copier(topic, &mut config)?;
@@ -294,40 +302,48 @@ impl Options {
                 "Topic {topic} does not exist, so it has no key to delete. Nothing was written."
             )));
         }
-        let (encoding, has_registry) =
-            self.advised_encoding((encoders, max_bytes), adviser, &mut client, registry_config);
+        let (subjects, expects_registry) = self.registry(adviser, &mut client, registry_config);
         if !cluster.is_default() {
             console.note(&format!("Writing to {topic} at {cluster}."));
         }
         if is_missing && lookup(&properties, "max.block.ms").is_none() {
             settings.max_block = CREATION_TIMEOUT;
         }
-        if is_missing && options.keeps_partitions() {
+        if is_missing && options.json {
             settings.metadata_max_age = settings.metadata_max_age.min(METADATA_MAX_AGE);
         }
         let mut producer = Producer::new(client, topic, settings)?;
         if lookup(&properties, "batch.size").is_none() {
             producer.allow_larger_batches();
         }
-        let mut target = CopyTarget::new(topic, is_missing, options.json, options.partition);
         if !is_missing {
             producer.use_known_leaders();
-            target.open(&mut producer, console)?;
+        }
+        let replaces_ids = copier.is_some();
+        let asked = WriteOptions { expects_registry, replaces_ids, ..self.write_options(encoders) };
+        let mut plan = WritePlan::new(&mut producer, topic, !is_missing, subjects, asked)
+            .map_err(|error| failure_of_topic(error, topic))?;
+        let has_encoders =
+            !options.json && !options.tombstone && plan.encodes(&mut producer, Part::Value);
+        if self.avro_json
+            && !options.json
+            && !has_encoders
+            && !plan.encodes(&mut producer, Part::Key)
+        {
+            return Err(Failure::Usage(NEEDS_AVRO.into()));
         }
         let (names_registry, allowed) = (self.encoding.names_registry(), &options.allow[..]);
-        let mut sender = RecordSender {
+        let sender = RecordSender {
             options,
+            topic,
             has_encoders,
-            line_doubts: LineDoubts { has_schema: encoding.encodes(Part::Value), is_in_xml: false },
-            encoding,
+            plan,
+            line_doubts: LineDoubts { has_schema: has_encoders, is_in_xml: false },
             copier,
-            target,
             destination: Some(Destination { cluster, topic, registry, names_registry, allowed }),
             order: OrderCheck::default(),
-            checks: RecordChecks::new(options, topic, self.encoding.raw_parts(), &producer),
             progress: SenderProgress::default(),
         };
-        sender.checks.has_registry = has_registry;
         let expansion =
             if options.json || options.array || has_encoders { MAX_EXPANSION } else { 1 };
         Ok((producer, sender, max_bytes.saturating_mul(expansion)))
@@ -353,18 +369,14 @@ fn partitioner(config: &ClientConfig, of_java: Partitioner) -> Result<Partitione
             "partitioner cannot be used with partitioner.class or partitioner.ignore.keys".into(),
         )),
         Some(None) => Err(Failure::Usage(
-            "partitioner must be random, consistent, consistent_random, murmur2, murmur2_random, \
-             fnv1a or fnv1a_random"
+            "partitioner must be java, librdkafka, sarama, random, consistent, consistent_random, \
+             murmur2, murmur2_random, fnv1a or fnv1a_random"
                 .into(),
         )),
     }
 }
 
 impl RecordOptions {
-    pub fn keeps_partitions(&self) -> bool {
-        self.json && !self.repartition && self.partition.is_none()
-    }
-
     pub fn layout(&self) -> Layout {
         match self {
             Self { json: true, documents: true, .. } => Layout::RecordDocuments,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use ottla_client::{Client, ClientError, check};
+use ottla_formats::key_type::KeyType;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::metadata_response::MetadataResponse;
 
@@ -225,4 +226,9 @@ fn explain_connection(error: ClientError) -> Failure {
 /// Reads `--key-separator`. A tab is hard to type in a shell.
 pub fn separator(text: &str) -> Result<String, &'static str> {
     if text.is_empty() { Err("it is empty") } else { Ok(text.replace("\\t", "\t")) }
+}
+
+/// Reads `--key-type`.
+pub fn key_type(text: &str) -> Result<KeyType, &'static str> {
+    KeyType::ALL.into_iter().find(|it| it.name() == text).ok_or("expected int, long or string")
 }

@@ -13,14 +13,18 @@ use ottla_schemas::Format;
 
 use super::connection::{registry_from_file, registry_of_brokers, remote_registry};
 use crate::client_config::ClientConfig;
-use crate::target::REGISTRY_SETTING;
+use crate::client_config::property::Source;
 use crate::target::services::{self, UsualPort};
+use crate::target::{REGISTRY_SETTING, Service};
 use crate::{Console, Failure};
 
 /// Well below the session timeout of a group, whose heartbeats wait meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// For a look-up that the user has not asked for, in a registry that may not exist.
 const ADVISER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// An export is complete without the hashes of its schemas, so it does not wait long for them.
+const RECORDS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub type Registry = RegistryClient<'static>;
 
@@ -91,15 +95,35 @@ pub fn registry_of_target(
     }
 }
 
-/// Returns the broker's own registry, for a command whose user has named none. It fails if the broker
-/// announces one that cannot be reached.
-pub fn adviser_of_broker(
-    client: &mut Client,
-    mut config: ClientConfig,
-) -> Option<Result<Registry, RegistryError>> {
+/// Returns the broker's own registry, for a command whose user has named none. If the broker announces
+/// one that cannot be reached, each call fails.
+pub fn adviser_of_broker(client: &mut Client, mut config: ClientConfig) -> Option<Registry> {
     let remote = services::own_registry(client, &config)?
         .and_then(|url| remote_registry(&url, &mut config).map_err(|error| error.to_string()));
-    Some(remote.map(|it| Registry::remote(it, TIMEOUT)).map_err(RegistryError::Unavailable))
+    Some(Registry::found_later(Box::new(|| remote), TIMEOUT))
+}
+
+/// Returns the registry that says what the schema ids in the client's cluster stand for. It is looked for
+/// only when a record has an id. A variable may be meant for another cluster, so the broker's own beats it.
+pub fn registry_of_records(client: &Client, mut config: ClientConfig) -> Registry {
+    let mut client = client.fork();
+    let find = move || {
+        let named = config.text(REGISTRY_SETTING).map(str::to_owned);
+        let url = match named {
+            Some(urls) if config.source(REGISTRY_SETTING) != Source::Variable => urls,
+            Some(urls) => {
+                services::own_registry(&mut client, &config).and_then(Result::ok).unwrap_or(urls)
+            }
+            None => services::find(
+                &config,
+                Service::Registry,
+                UsualPort::AfterResponse,
+                RECORDS_TIMEOUT,
+            )?,
+        };
+        remote_registry(&url, &mut config).map_err(|error| error.to_string())
+    };
+    Registry::found_later(Box::new(find), RECORDS_TIMEOUT)
 }
 
 impl From<RegistryError> for Failure {
@@ -126,7 +150,7 @@ pub struct ImportOption {
     pub proto_path: Vec<PathBuf>,
 }
 
-// `--message` also serves a subject, which joins the group of the file's option.
+// A subject joins the group of the file's option, so that only one of them is given.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Schemas")]
 pub struct FileOptions {
@@ -134,21 +158,33 @@ pub struct FileOptions {
     /// of a registry; may be repeated.
     #[arg(long, group = "value_schema", value_name = "FILE")]
     schema_file: Vec<PathBuf>,
-    /// Use this Protobuf message or Avro type for values, if the schema defines several. With a
-    /// subject, the default is the first message.
-    #[arg(long, requires = "value_schema", value_name = "NAME")]
+    /// Use this Protobuf message or Avro type for values, if the schema defines several.
+    #[arg(long, value_name = "NAME")]
     message: Option<String>,
     /// Read the key schema from this .proto file, .avsc file, directory or descriptor set.
     #[arg(long, group = "key_schema", value_name = "FILE")]
     key_schema_file: Vec<PathBuf>,
     /// Use this Protobuf message or Avro type for keys, if the schema defines several.
-    #[arg(long, requires = "key_schema", value_name = "NAME")]
+    #[arg(long, value_name = "NAME")]
     key_message: Option<String>,
     #[command(flatten)]
     imports: ImportOption,
 }
 
 impl FileOptions {
+    /// Fails if a type is named without its file. Only `ottla produce` can look for it in a registry.
+    pub fn require_files(&self) -> Result<(), Failure> {
+        for (prefix, message, paths) in [
+            ("--", &self.message, &self.schema_file),
+            ("--key-", &self.key_message, &self.key_schema_file),
+        ] {
+            if message.is_some() && paths.is_empty() {
+                return Err(Failure::Usage(format!("{prefix}message needs {prefix}schema-file")));
+            }
+        }
+        Ok(())
+    }
+
     pub fn read(&self, console: &mut Console<'_>) -> Result<Vec<(Part, SchemaFile)>, Failure> {
         let mut files = Vec::new();
         for (part, paths, message) in [
@@ -178,15 +214,16 @@ impl FileOptions {
 pub struct EncodingOptions {
     #[command(flatten)]
     registry: RegistryOption,
-    /// Read values as JSON, and encode them with this subject's schema. If you pass
-    /// --schema-registry without any subject, the subject is TOPIC-value.
+    /// Read values as JSON, and encode them with this subject's schema. By default, the subject
+    /// TOPIC-value is used if it exists, unless the topic's recent values are plain.
     #[arg(short, long, group = "value_schema")]
     subject: Option<String>,
     /// Use this version of the value's subject instead of the latest.
     #[arg(long, requires = "subject", conflicts_with = "schema_file", value_name = "N")]
     #[arg(value_parser = version)]
     schema_version: Option<Version>,
-    /// Read keys as JSON, and encode them with this subject's latest schema.
+    /// Read keys as JSON, and encode them with this subject's latest schema. The default is
+    /// TOPIC-key, by the same rule.
     #[arg(long, group = "key_schema", value_name = "SUBJECT")]
     key_subject: Option<String>,
     #[command(flatten)]
@@ -216,7 +253,7 @@ pub enum TargetRegistry {
 }
 
 impl EncodingOptions {
-    /// The registry to ask whether plain values are a mistake. That of this machine says nothing
+    /// The registry to ask for the topic's subjects. That of this machine says nothing
     /// about the topics of another cluster.
     pub fn adviser(&self, is_local: bool, config: &mut ClientConfig) -> Option<Registry> {
         let timeout = match self.registry.urls(config) {
@@ -269,10 +306,17 @@ impl EncodingOptions {
         self.registry.is_given()
     }
 
-    /// One for keys, one for values, both or none.
+    /// Returns the types that are named for keys and for values.
+    pub fn types(&self) -> [Option<String>; 2] {
+        [self.files.key_message.clone(), self.files.message.clone()]
+    }
+
+    /// Returns the encoders that the options name. With `has_records`, the input may be an export, which
+    /// is encoded already.
     pub fn encoders(
         &self,
         topic: &str,
+        has_records: bool,
         config: &mut ClientConfig,
         console: &mut Console<'_>,
     ) -> Result<Vec<Encoder>, Failure> {
@@ -281,7 +325,8 @@ impl EncodingOptions {
         let mut encoders: Vec<_> = files.map(|(part, it)| Encoder::from_file(part, it)).collect();
         let is_implied = self.registry.is_given()
             && self.files.schema_file.is_empty()
-            && self.schemas_from.is_none()
+            && self.files.message.is_none()
+            && !has_records
             && !raw.contains(&Part::Value);
         let subject = match (&self.subject, &self.key_subject) {
             (None, None) if is_implied => &Some(format!("{topic}-value")),
@@ -300,8 +345,11 @@ impl EncodingOptions {
                     return Err(Failure::Usage(text));
                 }
                 let encoder = Encoder::new(&registry, part, subject, version, message.as_deref())?;
-                if message.is_some() && encoder.format() != Format::Protobuf {
-                    let text = format!("--{prefix}message needs a subject with a Protobuf schema");
+                if let Some(message) = message.as_deref().filter(|it| !encoder.has_type(it))
+                    && encoder.format() != Format::Protobuf
+                {
+                    let text =
+                        format!("{subject} has no type {message}, which --{prefix}message names");
                     return Err(Failure::Usage(text));
                 }
                 encoders.push(encoder);

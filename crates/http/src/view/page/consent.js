@@ -18,7 +18,8 @@ export const consentTo = doubts => doubts.size > 0 && [
 ];
 
 // For a dialog that learns of doubts when it sends. The tick counts only for the records that were refused.
-/** @type {() => { field: HTMLElement, write: (fields: Query) => Promise<void> }} */
+// `write` returns the sentences in which the broker says what it has chosen.
+/** @type {() => { field: HTMLElement, write: (fields: Query) => Promise<string[]> }} */
 export function recordWriter() {
   const field = Object.assign(checkbox(false), { hidden: true });
   const box = field.querySelector('input');
@@ -26,7 +27,7 @@ export function recordWriter() {
   let refused;
   return { field, write: async fields => {
     try {
-      await post('produce', { ...fields, anyway: box.checked && refused === JSON.stringify(fields) });
+      return (await post('produce', { ...fields, anyway: box.checked && refused === JSON.stringify(fields) })).choices;
     } catch (error) {
       refused = JSON.stringify(fields);
       box.checked = false;

@@ -1,5 +1,5 @@
 // The dialogs that write records: new ones, and one again.
-import { explain, getOnce, ifMissing, session, topicNames } from './api.js';
+import { explain, getOnce, ifMissing, post, session, topicNames } from './api.js';
 import { recordWriter } from './consent.js';
 import { dialog } from './dialogs.js';
 import { area, button, element, input, problem, select, small, suggestions, valuesOf, visible } from './elements.js';
@@ -25,20 +25,29 @@ const jsonHeaders = headers => headers.map(([key, value]) => ({ key: jsonField(k
 // What was last written to each topic, as the start of the next record.
 const drafts = new Map();
 
+// Without a subject, the broker uses the topic's own, which `values` name as `own-key` and `own-value`.
 /** @type {(values: Record<string, string | number>, isUsed: (values: Values, part: string) => unknown) => Content} */
-const subjectFields = (values, isUsed) => [
-  input('key-subject', 'Key subject', { value: values['key-subject'], placeholder: 'none: plain text', when: all => isUsed(all, 'key') }),
-  input('key-message', 'Key message type', { value: values['key-message'], placeholder: 'top-level type', when: all => isUsed(all, 'key') && all['key-subject'] }),
-  ...[['subject', 'Value subject', 'none: plain text'], ['version', 'Version', 'latest'], ['message', 'Message type', 'top-level type']].map(([name, label, placeholder]) =>
-    input(name, label, { value: values[name], placeholder, when: all => isUsed(all, 'value') && (name === 'subject' || all.subject) })),
-];
+function subjectFields(values, isUsed) {
+  /** @type {(name: string, label: string, placeholder: string | number, when: (all: Values) => unknown) => HTMLElement} */
+  const field = (name, label, placeholder, when) => input(name, label, { value: values[name], placeholder, when });
+  /** @type {(all: Values, part: string) => unknown} */
+  const hasSubject = (all, part) => isUsed(all, part) && (all[part === 'key' ? 'key-subject' : 'subject'] || values[`own-${part}`] && all.raw !== 'true');
+  return [
+    field('key-subject', 'Key subject', values['own-key'] || 'automatic', all => isUsed(all, 'key')),
+    field('key-message', 'Key message type', 'automatic', all => hasSubject(all, 'key')),
+    field('subject', 'Value subject', values['own-value'] || 'automatic', all => isUsed(all, 'value')),
+    field('version', 'Version', 'latest', all => isUsed(all, 'value') && all.subject),
+    field('message', 'Message type', 'automatic', all => hasSubject(all, 'value')),
+    (values['own-key'] || values['own-value']) && select('raw', 'Encoding', [['false', 'Automatic'], ['true', 'Plain text']], { value: values.raw }),
+  ];
+}
 
 // The fields of a request that come after those of the form: the schema files, and the messages of subjects.
 /** @type {(topic: string, values: Values, isUsed: (values: Values, part: string) => unknown) => Values} */
 export const usedFiles = (topic, values, isUsed) => ({
   ...Object.fromEntries(FILE_FIELDS.filter(([part]) => isUsed(values, part)).map(([, name]) => [name, schemaFiles(topic)[name]])),
-  message: values.subject && (values.message || OUTERMOST),
-  'key-message': values['key-subject'] && (values['key-message'] || OUTERMOST),
+  message: values.message || values.subject && OUTERMOST,
+  'key-message': values['key-message'] || values['key-subject'] && OUTERMOST,
 });
 
 // A schema file takes the place of a subject.
@@ -47,18 +56,19 @@ export function schemaFields(topic, values, isUsed) {
   const withFile = FILE_FIELDS.filter(([, name]) => schemaFiles(topic)[name]);
   return [
     withFile.map(([part, name]) => input(null, `Schema file for the ${part}`, { value: fileName(schemaFiles(topic)[name]), readonly: true, when: all => isUsed(all, part) })),
-    withFile.some(([part]) => values[part === 'key' ? 'key-subject' : 'subject'])
+    withFile.some(([part]) => values[`own-${part}`] || values[part === 'key' ? 'key-subject' : 'subject'])
       && problem('The registry has a schema for this topic, but a schema file writes no schema id, so consumers may fail.'),
     values.mixed && !withFile.length && problem(`The topic has several messages: ${values.mixed}. Check which one you write.`),
     session.overview.schemas && subjectFields(values, (all, part) => isUsed(all, part) && !withFile.some(([other]) => other === part)),
   ];
 }
 
-/** @type {(topic: string) => HTMLElement} */
-function sampleButton(topic) {
+/** @type {(topic: string, ownSubject: string) => HTMLElement} */
+function sampleButton(topic, ownSubject) {
   const insert = button('Insert a sample', async () => {
     const form = insert.closest('form');
-    const { subject, version, message } = valuesOf(form);
+    const { subject: named, version, message } = valuesOf(form);
+    const subject = schemaFiles(topic).schema ? undefined : named || ownSubject;
     try {
       const { sample } = await getOnce('sample', { subject, version, message: subject && (message || OUTERMOST), schema: schemaFiles(topic).schema });
       const field = form.querySelector('textarea');
@@ -71,7 +81,7 @@ function sampleButton(topic) {
     }
   });
   /** @type {(values: Values) => unknown} */
-  const when = ({ mode, subject }) => mode !== 'tombstone' && (subject || schemaFiles(topic).schema);
+  const when = ({ mode, subject }) => mode !== 'tombstone' && (subject || ownSubject || schemaFiles(topic).schema);
   return Object.assign(element('label', { class: 'sample' }, insert), { when });
 }
 
@@ -84,7 +94,7 @@ async function newestMessages(topic) {
   return { 'key-message': keys[0], message: values[0], mixed: [keys, values].filter(all => all.length > 1).flat().join(', ') };
 }
 
-// The topic's own subjects and messages are filled in, since anything else would break its consumers.
+// The topic's own subjects, and the messages that its records have.
 /** @type {(name: string) => Promise<Values>} */
 export async function ownSubjects(name) {
   /** @type {string} */
@@ -98,15 +108,14 @@ export async function ownSubjects(name) {
   const key = await format('key');
   const value = await format('value');
   const messages = [key, value].includes('PROTOBUF') && await newestMessages(name);
-  return { 'key-subject': key && `${name}-key`, subject: value && `${name}-value`, ...messages, failure };
+  return { 'own-key': key && `${name}-key`, 'own-value': value && `${name}-value`, ...messages, failure };
 }
 
 /** @type {(name: string, partitions: Partition[]) => Promise<void>} */
 export async function produce(name, partitions) {
-  const last = drafts.get(name);
   // The topic may have got its schema since the last record.
-  const own = last?.subject ? {} : await ownSubjects(name);
-  const { failure, ...draft } = own.subject ? { ...last, ...own } : last ?? own;
+  const { failure, ...own } = await ownSubjects(name);
+  const draft = { ...own, ...drafts.get(name) };
   /** @type {(values: Values) => boolean} */
   const hasValue = ({ mode }) => mode !== 'tombstone';
   /** @type {(values: Values, part: string) => unknown} */
@@ -119,16 +128,16 @@ export async function produce(name, partitions) {
       area('headers', 'Headers', { rows: 2, placeholder: HEADERS, value: draft.headers }),
       select('mode', 'Mode', [['one', 'One record'], ['lines', 'One record per line'], ['tombstone', 'Tombstone']], { value: draft.mode }),
       select('partition', 'Partition', [['', 'By key'], ...partitions.map(one => one.index)], { value: draft.partition }),
-      schemaFields(name, draft, isUsed), sampleButton(name),
+      schemaFields(name, draft, isUsed), sampleButton(name, own['own-value']),
       failure && problem(failure), writer.field,
     ],
     confirm: 'Produce',
     send: async ({ mode, ...values }) => {
-      await writer.write({ name, ...values, ...usedFiles(name, { mode, ...values }, isUsed), lines: mode === 'lines' });
+      const choices = await writer.write({ name, ...values, ...usedFiles(name, { mode, ...values }, isUsed), lines: mode === 'lines' });
       // A subject whose field was hidden still counts for the next record. So does the mode of the value that a tombstone has hidden.
-      drafts.set(name, { ...draft, ...values, ...(mode !== 'tombstone' && { mode }) });
+      drafts.set(name, { ...drafts.get(name), ...values, ...(mode !== 'tombstone' && { mode }) });
       reloadRecords();
-      return `Wrote ${count(mode === 'lines' ? values.value.split('\n').filter(one => one.trim()).length : 1, 'record')}.`;
+      return [`Wrote ${count(mode === 'lines' ? values.value.split('\n').filter(one => one.trim()).length : 1, 'record')}.`, ...choices].join(' ');
     },
   });
 }
@@ -169,15 +178,6 @@ export async function sendAgain(topic, record) {
     placeholder: !record[part] ? 'null' : !old[part] && `${record[part].decoded?.[0] ?? count(record[part].size, 'byte')}, sent unchanged. What you type replaces that as text.`,
   });
   const [subject, version] = record.value?.schema?.version ?? [];
-  // Clients hash keys in different ways, so only its partition keeps a key with its earlier records.
-  /** @type {(values: Values) => Promise<number | undefined>} */
-  async function automaticPartition(values) {
-    if (isEdited(values, 'key') || !values.name) return undefined;
-    const [source, target] = await Promise.all([topic, values.name].map(name => getOnce('topic', { name })));
-    const origin = originsOf(record).find(one => one.topic === values.name && target.partitions[one.partition]);
-    if (origin) return origin.partition;
-    return target.partitions.length === source.partitions.length ? record.partition : undefined;
-  }
   const writer = recordWriter();
   dialog('Resend this record', {
     fields: [
@@ -190,9 +190,11 @@ export async function sendAgain(topic, record) {
     ],
     preview: async values => {
       if (values.partition) return null;
-      const partition = await automaticPartition(values);
-      if (partition === undefined) return small('The key decides the partition.');
-      return small(`It ${partition === record.partition ? 'stays in' : 'returns to'} partition ${partition}.`);
+      if (!values.name || isEdited(values, 'key')) return small('The key decides the partition.');
+      const placed = { key: record.key && { base64: record.key.base64 }, value: /** @type {null} */ (null), headers: jsonHeaders(record.headers), partition: record.partition };
+      const { partition } = await post('produce', { name: values.name, from: topic, record: JSON.stringify(placed), check: true });
+      const returns = originsOf(record).some(one => one.topic === values.name && one.partition === partition);
+      return small(`It ${partition === record.partition ? 'stays in' : returns ? 'returns to' : 'goes to'} partition ${partition}.`);
     },
     confirm: 'Send',
     send: async values => {
@@ -208,10 +210,10 @@ export async function sendAgain(topic, record) {
       };
       const all = isEdited(values, 'headers') ? [...headerLines(headers), ...jsonHeaders(others)] : jsonHeaders(record.headers);
       if (isEdited(values, 'value') && !value) throw new Error('Enter a value. “Produce” can write a tombstone.');
-      rest.partition ||= String(await automaticPartition(values) ?? '');
-      await writer.write({ ...rest, ...usedFiles(topic, values, isEdited), record: JSON.stringify({ key: part('key', key, rest['key-subject']), value: part('value', value, rest.subject), headers: all }) });
+      const fields = { key: part('key', key, rest['key-subject']), value: part('value', value, rest.subject), headers: all, partition: isEdited(values, 'key') ? null : record.partition };
+      const choices = await writer.write({ ...rest, ...usedFiles(topic, values, isEdited), from: topic, record: JSON.stringify(fields) });
       if (rest.name === topic) reloadRecords();
-      return `Wrote 1 record to ${rest.name}.`;
+      return [`Wrote 1 record to ${rest.name}.`, ...choices].join(' ');
     },
   });
 }

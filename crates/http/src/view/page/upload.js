@@ -47,7 +47,7 @@ export async function upload(name) {
   async function suggestFormat(file) {
     const suggested = (await post('upload', { name, file: file.name, data: await base64(file.slice(0, START_BYTES)) })).format;
     if (file !== picked()) return;
-    format.querySelector('select').value = suggested === 'decoded' && !subjects.subject && !schemaFiles(name).schema ? 'records' : suggested;
+    format.querySelector('select').value = suggested === 'decoded' && !subjects['own-value'] && !schemaFiles(name).schema ? 'records' : suggested;
     format.dispatchEvent(new Event('input', { bubbles: true }));
   }
   // The preview waits for it, and shows its error.
@@ -62,12 +62,12 @@ export async function upload(name) {
   /** @type {(values: Values, part: string) => boolean} */
   const isEncoded = (values, part) => values.format === 'decoded' || part === 'value' && !['records', 'whole'].includes(values.format);
   /** @type {(values: Values) => boolean} */
-  const hasSchema = values => isEncoded(values, 'value') && Boolean(values.subject || schemaFiles(name).schema);
+  const hasSchema = values => isEncoded(values, 'value') && Boolean(values.subject || subjects['own-value'] && values.raw !== 'true' || schemaFiles(name).schema);
   /** @type {(values: Values) => Query} */
   const fieldsOf = values => ({ ...values, ...usedFiles(name, values, isEncoded), file: null, name });
   dialog(`Upload records to ${name}`, {
     fields: [
-      picker, format, select('repartition', 'Partition', [['false', 'As in the file'], ['true', 'By key']], { when: values => RECORD_FORMATS.includes(values.format) }),
+      picker, format, select('repartition', 'Partition', [['false', 'Automatic'], ['true', 'By key']], { when: values => RECORD_FORMATS.includes(values.format) }),
       select('restamp', 'Timestamp', [['false', 'As in the file'], ['true', 'Current time']], { when: values => RECORD_FORMATS.includes(values.format) }),
       schemaFields(name, subjects, isEncoded),
       select('avro-json', 'Avro decimals', [['false', 'Numbers'], ['true', 'Bytes (--avro-json)']], { when: values => hasSchema(values) && values.format !== 'avro' }),
@@ -82,28 +82,33 @@ export async function upload(name) {
       shown.id = (await getOnce('topic', { name })).id;
       /** @type {Set<string>} */
       const doubts = new Set();
+      /** @type {Set<string>} */
+      const choices = new Set();
       let total = 0;
       let first = '';
       await sendPieces(file, { ...fieldsOf(values), check: true }, signal, (step, bytes) => {
         progress('Checking the records.', bytes, file.size);
         step.doubts.forEach(one => doubts.add(one));
+        step.choices.forEach(one => choices.add(one));
+        shown.survey = step.survey;
         first ||= step.first;
         total = step.read;
       });
       signal.throwIfAborted();
       if (!total) throw new Error('The file has no records.');
       shown.total = String(total);
+      shown.anyway = String(doubts.size > 0);
       return [
         consentTo(doubts),
         values.format === 'avro' && !hasSchema(values) && element('p', {}, 'Without a schema, the records are written as JSON.'),
-        doubts.size > 0 && subjects.subject && values.format === 'records' && element('p', {}, 'If the values are JSON, choose “Records to encode”.'),
+        doubts.size > 0 && subjects['own-value'] && values.format === 'records' && element('p', {}, 'If the values are JSON, choose “Records to encode”.'),
         element('p', {}, element('b', {}, count(total, 'record')),
-          ` will be written, with ${values.restamp === 'false' ? 'their own timestamps if they have any' : 'the current time'}. The first:`),
+          ` will be written, with ${values.restamp === 'false' ? 'their own timestamps if they have any' : 'the current time'}. `, [...choices, 'The first:'].join(' ')),
         element('pre', { class: 'card code' }, first),
       ];
     },
     confirm: 'Upload',
-    send: (values, { total, id }, task) => withProgress(name, Number(total), task, wrote => sendPieces(picked(), { ...fieldsOf(values), id }, task.signal, step => {
+    send: (values, { total, ...checked }, task) => withProgress(name, Number(total), task, wrote => sendPieces(picked(), { ...fieldsOf(values), ...checked }, task.signal, step => {
       wrote(step.count, `record ${step.read + 1}`);
       checkDelivery(step, 'record');
       if (step.stopped) throw new Error(`Failed: ${step.stopped}.`);

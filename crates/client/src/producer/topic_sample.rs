@@ -1,19 +1,22 @@
-//! Reads the keys of a topic's newest records, to learn how its other producers place keys.
+//! Reads a topic's newest records and its configs, to learn how its other producers write.
 //!
-//! The two round trips use the producer's own connections, and overlap with its request for an id.
+//! The round trips use the producer's own connections, and overlap with its request for an id.
 
 use std::time::Duration;
 
+use ottla_protocol::messages::describe_configs_response::DescribeConfigsResponse;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::messages::fetch_response::FetchResponse;
+use ottla_records::record::Record;
 use ottla_types::{SortedMap, TopicPartition};
 
+use super::growth::configs_request;
 use super::{Key, Producer};
-use crate::ClientError;
 use crate::fetch::{Fetched, Position};
 use crate::lanes::Call;
 use crate::link::{Reply, decode};
 use crate::offsets::{LOG_LOOKUPS, as_log_offsets, read_lookups};
+use crate::{ClientError, check};
 
 /// The sample has at most this many partitions of each leader, and this many offsets of each of them.
 const PARTITIONS: usize = 32;
@@ -27,12 +30,32 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const FETCH: i16 = 12;
 
 impl<T> Producer<T> {
-    /// Passes recent keys and their partitions to `take`. Partitions that cannot be read, for example
-    /// for lack of permission, are left out. Call it before the first record is sent.
-    pub fn recent_keys(&mut self, take: &mut dyn FnMut(&[u8], i32)) -> Result<(), ClientError> {
+    /// Returns the topic's configs, or the error with which a broker has refused to show them.
+    pub fn topic_configs(&mut self) -> Result<SortedMap<String, String>, ClientError> {
+        let request = configs_request(&self.topic, None);
+        self.session.send_to_any(Key::Sample(0), move |_| request);
+        let mut configs = SortedMap::new();
+        for reply in self.await_sample(1)? {
+            for result in decode::<DescribeConfigsResponse>(reply)?.results {
+                check(result.error_code, result.error_message.as_ref())?;
+                let entries = result.configs.into_iter();
+                configs.extend(
+                    entries.filter_map(|it| Some((it.name.to_string(), it.value?.to_string()))),
+                );
+            }
+        }
+        Ok(configs)
+    }
+
+    /// Passes recent records and their partitions to `take`. Returns false if a partition could not be
+    /// read, for example for lack of permission.
+    pub fn recent_records(
+        &mut self,
+        take: &mut dyn FnMut(&Record<'_>, i32),
+    ) -> Result<bool, ClientError> {
         let mut starts = SortedMap::new();
-        let mut count = 0;
-        for (leader, partitions) in self.recent_offsets()? {
+        let (mut count, mut answered) = (0, 0);
+        for (leader, partitions) in self.recent_offsets(&mut answered)? {
             starts.extend(partitions.iter().map(|it| (it.partition, it.fetch_offset)));
             let topic =
                 FetchTopic { topic: (*self.topic).into(), partitions, ..Default::default() };
@@ -49,23 +72,28 @@ impl<T> Producer<T> {
         let responses = replies.filter_map(|reply| decode::<FetchResponse>(reply).ok());
         for data in responses.flat_map(|it| it.responses).flat_map(|it| it.partitions) {
             let partition = data.partition_index;
-            let Some(&start) = starts.get(&partition) else { continue };
+            let Some(start) = starts.remove(&partition) else { continue };
             let name = TopicPartition::new(&*self.topic, partition);
-            let Ok(Some(mut fetched)) = Fetched::new(name, Position::at(start), data) else {
-                continue;
-            };
-            let _ = fetched.read(|record, _| {
-                if let Some(key) = record.key {
-                    take(key, partition);
-                }
-                Ok::<_, ClientError>(true)
+            let fetched = check(data.error_code, None)
+                .and_then(|()| Fetched::new(name, Position::at(start), data));
+            let read = fetched.and_then(|fetched| {
+                let Some(mut fetched) = fetched else { return Ok(()) };
+                fetched.read(|record, _| {
+                    take(record, partition);
+                    Ok(true)
+                })
             });
+            answered -= i32::from(read.is_err());
         }
-        Ok(())
+        Ok(starts.is_empty() && answered == self.partition_count())
     }
 
-    /// Returns where to fetch, for each leader whose partitions have records.
-    fn recent_offsets(&mut self) -> Result<Vec<(i32, Vec<FetchPartition>)>, ClientError> {
+    /// Returns where to fetch, for each leader whose partitions have records. `answered` counts the
+    /// partitions whose offsets are known.
+    fn recent_offsets(
+        &mut self,
+        answered: &mut i32,
+    ) -> Result<Vec<(i32, Vec<FetchPartition>)>, ClientError> {
         let mut by_leader = SortedMap::<i32, Vec<TopicPartition>>::new();
         for partition in 0..self.partition_count() {
             if let Some(leader) = self.session.metadata.leader(&self.topic, partition) {
@@ -94,6 +122,7 @@ impl<T> Producer<T> {
             let Ok(found) = read_lookups(&[led], lookups.len(), own) else { continue };
             let mut partitions = Vec::new();
             for (name, log) in as_log_offsets(found) {
+                *answered += i32::from(log.is_ok());
                 if let Ok(log) = log
                     && log.start < log.end
                     && partitions.len() < PARTITIONS

@@ -1,0 +1,12 @@
+//! What the commands and the web UI do to a cluster, written once for both.
+//!
+//! An operation has a plan, which reads the cluster, checks everything and changes nothing, and a run, which
+//! carries the plan out. Its choices and refusals are typed values, and each front end puts them into its own
+//! words. This crate knows nothing of the console, options or HTTP routes. It gets its Kafka client and its
+//! registry client from the caller, because those of the web UI carry the logged-in user.
+//!
+//! | To do this | use |
+//! |---|---|
+//! | write records to a topic | [`write`] |
+
+pub mod write;

@@ -1,0 +1,107 @@
+//! Checks the keys and values that are stored as they are: the topic's consumers must be able to read them.
+
+use ottla_client::producer::Producer;
+use ottla_formats::dead_letters::origins;
+use ottla_formats::key_type::KeyType;
+use ottla_formats::schemas::{NO_SCHEMA, Part, SchemaId};
+
+use super::{InputRecord, Problem, Result, WritePlan};
+
+/// Binary data can look like a new schema id in each record, so only this many ids are checked.
+const MAX_KNOWN_IDS: usize = 1000;
+
+impl WritePlan<'_> {
+    pub(super) fn check_stored_bytes<T>(
+        &mut self,
+        producer: &mut Producer<T>,
+        input: &InputRecord<'_>,
+        part: Part,
+    ) -> Result<()> {
+        let has_key_type =
+            part == Part::Key && self.options.key_type.is_some_and(|it| it != KeyType::String);
+        if part.of(&input.record).is_none()
+            || has_key_type
+            || input.is_encodable(part)
+            || self.options.raw.contains(&part)
+            || self.options.encoders.iter().any(|it| it.part() == part)
+        {
+            return Ok(());
+        }
+        match part.likely_id(&input.record) {
+            Some(_) if self.options.replaces_ids => Ok(()),
+            Some((id, payload)) => self.check_id(producer, input, part, (id, &payload)),
+            None => self.check_plain(producer, input, part),
+        }
+    }
+
+    /// Bytes without a schema are right if the topic has such records, or if they come from it.
+    fn check_plain<T>(
+        &mut self,
+        producer: &mut Producer<T>,
+        input: &InputRecord<'_>,
+        part: Part,
+    ) -> Result<()> {
+        let name = &self.topic.name;
+        let source = self.options.source.as_ref().map(|it| it.name.as_str());
+        let origin = source.or_else(|| input.source_topic());
+        // A copy that brings its subjects along is as mixed as its source.
+        if origin == Some(name.as_str()) || self.options.replaces_ids && source.is_none() {
+            return Ok(());
+        }
+        let has_subject = self.subjects.has(name, part);
+        self.judge_registry()?;
+        if !has_subject
+            || origins(&input.record.headers).iter().any(|it| it.topic == self.topic.name)
+            || self.is_plain(producer, part)?
+        {
+            return Ok(());
+        }
+        self.findings.refuse(Problem::MixedSchemas(part), || {
+            format!(
+                "the {} lacks the schema of the subject {}, so consumers may fail",
+                part.name(),
+                part.subject(&self.topic.name)
+            )
+        })
+    }
+
+    fn check_id<T>(
+        &mut self,
+        producer: &Producer<T>,
+        input: &InputRecord<'_>,
+        part: Part,
+        (id, payload): (SchemaId, &[u8]),
+    ) -> Result<()> {
+        let hash = input.parts[part as usize].schema_hash;
+        let known = (part, id, hash.map(str::to_owned));
+        if self.subjects.known_ids.contains(&known)
+            || self.subjects.known_ids.len() >= MAX_KNOWN_IDS
+        {
+            return Ok(());
+        }
+        // Many kinds of files begin with a zero.
+        let is_meant_as_id = input.json.is_some() || self.subjects.has(&self.topic.name, part);
+        let (subject, registry) = (part.subject(&self.topic.name), self.subjects.registry.as_ref());
+        let can_read = || registry?.can_read(&subject, id, payload);
+        let is_valid = match hash {
+            Some(NO_SCHEMA) => can_read() != Some(true),
+            Some(hash) => registry.is_some_and(|registry| {
+                let found = registry.by_id(id, Some(&subject));
+                found.and_then(|found| registry.hash_of(&found)).is_ok_and(|own| own == hash)
+            }),
+            // Two clusters often have the same subject with the same id, and the other schema can fit.
+            None if input.parts[part as usize].is_exact => false,
+            None => !is_meant_as_id || can_read() != Some(false),
+        };
+        if !is_valid && self.own_source_count(producer.client()).is_none() {
+            self.findings.refuse(Problem::ForeignId(part), || {
+                format!(
+                    "the {} has the schema id {id}, which is not known to mean the same in this cluster",
+                    part.name()
+                )
+            })?;
+        }
+        self.subjects.known_ids.insert(known);
+        Ok(())
+    }
+}

@@ -1,0 +1,351 @@
+//! The topic that is written to: what its recent records and its configs show, and how a new one is set up.
+
+use std::time::Duration;
+
+use ottla_client::producer::{Producer, configs_request};
+use ottla_client::{Client, ClientError, check};
+use ottla_formats::key_type::KeyType;
+use ottla_formats::placement::{KeyPlacer, KeySample, MAX_PARTITIONS};
+use ottla_formats::reader::check_partition;
+use ottla_formats::schemas::Part;
+use ottla_formats::timestamps::Timestamps;
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::create_partitions_request::{
+    CreatePartitionsRequest, CreatePartitionsTopic,
+};
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use ottla_types::{SortedMap, Timestamp};
+
+use super::outcome::Findings;
+use super::{Choice, Problem, Result};
+
+/// The producer of a new topic must notice added partitions after this time.
+pub const METADATA_MAX_AGE: Duration = Duration::from_millis(500);
+const GROWTH_TIMEOUT: Duration = Duration::from_secs(30);
+/// A broker may not know a topic that was just created, so it is asked this often.
+const CONFIG_ATTEMPTS: usize = 20;
+const CONFIG_PAUSE: Duration = Duration::from_millis(100);
+/// This is the resource type of a topic in requests about configs.
+const TOPIC_RESOURCE: i8 = 2;
+
+/// What a topic's newest records show.
+#[derive(Default)]
+pub(super) struct Recent {
+    pub keys: KeyPlacer,
+    /// All keys have this type.
+    pub key_type: Option<KeyType>,
+    /// For keys and for values, this says whether any has a schema id, and whether any is plain.
+    pub has_ids: [bool; 2],
+    pub has_plain: [bool; 2],
+    /// Some partitions could not be read.
+    pub is_partial: bool,
+}
+
+impl Recent {
+    pub fn read<T>(producer: &mut Producer<T>) -> Result<Self, ClientError> {
+        let (mut recent, mut sample, mut key_types) =
+            (Self::default(), KeySample::default(), Vec::new());
+        let is_whole = producer.recent_records(&mut |record, partition| {
+            // A tombstone may have been sent to a partition that its key has left.
+            sample.add(record.key, partition, record.value.map(|_| record.timestamp.0));
+            if let Some(kind) = record.key.map(KeyType::guess).filter(|it| !key_types.contains(it))
+            {
+                key_types.push(kind);
+            }
+            for (part, bytes) in Part::BOTH.into_iter().zip([record.key, record.value]) {
+                match part.split_stored(record) {
+                    Some(_) => recent.has_ids[part as usize] = true,
+                    None => recent.has_plain[part as usize] |= bytes.is_some(),
+                }
+            }
+        })?;
+        Ok(Self {
+            keys: KeyPlacer::new(sample, producer.partition_count()),
+            key_type: key_types.pop().filter(|_| key_types.is_empty()),
+            is_partial: !is_whole,
+            ..recent
+        })
+    }
+
+    /// Returns true if the topic may have records, but none could be read.
+    pub fn is_unknown(&self) -> bool {
+        self.is_partial && self.has_ids == [false; 2] && self.has_plain == [false; 2]
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Configs {
+    timestamps: Timestamps,
+    /// It is `None` if the configs cannot be read.
+    is_compacted: Option<bool>,
+    max_message_bytes: usize,
+}
+
+pub(super) struct Topic {
+    pub name: String,
+    /// This plan creates it, so nobody relies on its partitions and configs yet.
+    pub is_new: bool,
+    pub may_read: bool,
+    is_open: bool,
+    has_refused_config: bool,
+    /// A new topic gets at least this many partitions.
+    pub wanted_count: i32,
+    /// A new topic starts with this many partitions. It is looked up on demand, like the next two.
+    pub default_count: Option<i32>,
+    recent: Option<Recent>,
+    configs: Option<Configs>,
+}
+
+impl Topic {
+    pub fn new(name: &str, exists: bool, may_read: bool) -> Self {
+        Self {
+            name: name.to_owned(),
+            is_new: !exists,
+            may_read,
+            is_open: false,
+            has_refused_config: false,
+            wanted_count: 1,
+            default_count: None,
+            recent: None,
+            configs: None,
+        }
+    }
+
+    /// Connects the producer, unless that was done. All records go to `partition`, if it is given.
+    pub fn open<T>(
+        &mut self,
+        producer: &mut Producer<T>,
+        partition: Option<i32>,
+        findings: &mut Findings,
+    ) -> Result<()> {
+        if self.is_open {
+            return Ok(());
+        }
+        let name = &self.name;
+        if self.is_new
+            && let Some(partition @ 1..) = partition
+            && default_count(&mut producer.client().fork(), name).is_some_and(|it| partition >= it)
+        {
+            let reason = format!("{name} does not exist, and would get no partition {partition}");
+            return Err(Problem::MissingTopic(Some(partition)).error(reason));
+        }
+        producer.connect().map_err(|error| match error.code() {
+            Some(ErrorCode::UnknownTopicOrPartition) if self.is_new => Problem::MissingTopic(None)
+                .error(format!("Topic '{name}' does not exist, and the broker has not created it")),
+            _ => error.into(),
+        })?;
+        self.is_open = true;
+        if self.is_new {
+            findings.choose(Choice::CreatedTopic(name.clone()));
+        }
+        let partition = partition.unwrap_or(0);
+        check_partition(partition, producer.partition_count())
+            .map_err(|reason| Problem::MissingPartition(partition).error(reason))
+    }
+
+    /// Returns the number of partitions that the topic has, or will have for the records so far.
+    pub fn count<T>(&mut self, producer: &Producer<T>) -> i32 {
+        let count = match self.is_open {
+            true => producer.partition_count(),
+            false => *self.default_count.get_or_insert_with(|| {
+                default_count(&mut producer.client().fork(), &self.name).unwrap_or(1)
+            }),
+        };
+        count.max(self.wanted_count)
+    }
+
+    /// Fails unless the topic has this partition, or can get it.
+    pub fn expect_partition<T>(&mut self, producer: &Producer<T>, partition: i32) -> Result<()> {
+        let reason = match check_partition(partition, producer.partition_count()) {
+            Ok(()) => return Ok(()),
+            Err(_) if self.is_new && (0..MAX_PARTITIONS).contains(&partition) => {
+                self.wanted_count = self.wanted_count.max(partition + 1);
+                return Ok(());
+            }
+            Err(reason) if self.is_open => reason,
+            Err(_) => {
+                format!(
+                    "a new topic gets no partition {partition}, only 0 to {}",
+                    MAX_PARTITIONS - 1
+                )
+            }
+        };
+        Err(Problem::MissingPartition(partition).error(reason))
+    }
+
+    pub fn recent<T>(&mut self, producer: &mut Producer<T>) -> Result<&Recent> {
+        let recent = match self.recent.take() {
+            Some(recent) => recent,
+            None if self.is_new => Recent::default(),
+            None if self.may_read => Recent::read(producer)?,
+            None => Recent { is_partial: true, ..Recent::default() },
+        };
+        Ok(self.recent.insert(recent))
+    }
+
+    fn configs<T>(&mut self, producer: &mut Producer<T>) -> Result<Configs> {
+        if let Some(configs) = self.configs {
+            return Ok(configs);
+        }
+        let mut found = SortedMap::new();
+        for _ in (0..CONFIG_ATTEMPTS).filter(|_| self.is_open) {
+            match producer.topic_configs() {
+                Err(ClientError::Stopped) => return Err(ClientError::Stopped.into()),
+                Err(error)
+                    if self.is_new && error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
+                {
+                    producer.client().pause(CONFIG_PAUSE);
+                }
+                // The user may lack the right to see them.
+                result => {
+                    found = result.unwrap_or_default();
+                    break;
+                }
+            }
+        }
+        let setting = |name: &str| found.get(name).map(String::as_str);
+        let configs = Configs {
+            timestamps: Timestamps::from_configs(&setting),
+            is_compacted: setting("cleanup.policy").map(|it| it.contains("compact")),
+            max_message_bytes: setting("max.message.bytes")
+                .and_then(|it| it.parse().ok())
+                .unwrap_or(usize::MAX),
+        };
+        self.configs = self.is_open.then_some(configs);
+        Ok(configs)
+    }
+
+    /// Returns true if the topic is known to be compacted.
+    pub fn is_compacted<T>(&mut self, producer: &mut Producer<T>) -> Result<bool> {
+        Ok(self.configs(producer)?.is_compacted == Some(true))
+    }
+
+    /// Returns true unless the topic is known not to be compacted.
+    pub fn may_be_compacted<T>(&mut self, producer: &mut Producer<T>) -> Result<bool> {
+        Ok(self.configs(producer)?.is_compacted != Some(false))
+    }
+
+    pub fn max_message_bytes<T>(&mut self, producer: &mut Producer<T>) -> Result<usize> {
+        if self.is_new { Ok(usize::MAX) } else { Ok(self.configs(producer)?.max_message_bytes) }
+    }
+
+    pub fn timestamps<T>(&mut self, producer: &mut Producer<T>) -> Result<Timestamps> {
+        Ok(self.configs(producer)?.timestamps)
+    }
+
+    /// Gives a new topic the configs with which it keeps a record with this timestamp, if the user may.
+    pub fn keep_timestamp<T>(
+        &mut self,
+        producer: &mut Producer<T>,
+        timestamp: Timestamp,
+        findings: &mut Findings,
+    ) -> Result<()> {
+        debug_assert!(self.is_new && self.is_open);
+        let mut configs = self.configs(producer)?;
+        let now = producer.client().clock().wall();
+        while configs.timestamps.problem(timestamp, now).is_some() {
+            let (name, value, next) = match configs.timestamps {
+                // Once the timestamps are kept, the retention counts from them.
+                Timestamps::Replaced(retention) => {
+                    let next = retention.map_or(Timestamps::Kept, Timestamps::Expire);
+                    ("message.timestamp.type", "CreateTime", next)
+                }
+                Timestamps::Expire(_) => ("retention.ms", "-1", Timestamps::Kept),
+                _ => break,
+            };
+            if self.has_refused_config
+                || set_config(producer.client(), &self.name, name, value).is_err()
+            {
+                self.has_refused_config = true;
+                break;
+            }
+            findings.choose(Choice::SetConfig(self.name.clone(), format!("{name}={value}")));
+            configs.timestamps = next;
+        }
+        self.configs = Some(configs);
+        Ok(())
+    }
+
+    /// Gives a new topic the partitions that are expected.
+    pub fn add_partitions<T>(
+        &self,
+        producer: &mut Producer<T>,
+        findings: &mut Findings,
+    ) -> Result<()> {
+        debug_assert!(self.is_new && self.is_open);
+        let count = self.wanted_count;
+        let Err(reason) = check_partition(count - 1, producer.partition_count()) else {
+            return Ok(());
+        };
+        self.grow(producer, count).map_err(|error| {
+            Problem::MissingPartition(count - 1)
+                .error(format!("{reason}, and adding it failed ({error})"))
+        })?;
+        findings.choose(Choice::AddedPartitions(self.name.clone(), count));
+        Ok(())
+    }
+
+    fn grow<T>(&self, producer: &mut Producer<T>, count: i32) -> Result<(), ClientError> {
+        let name = self.name.clone().into();
+        let topic = CreatePartitionsTopic { name, count, assignments: None, ..Default::default() };
+        let request = CreatePartitionsRequest {
+            topics: vec![topic],
+            timeout_ms: GROWTH_TIMEOUT.as_millis() as i32,
+            ..Default::default()
+        };
+        let mut client = producer.client().fork();
+        client.retry(|client| {
+            let results = client.call_controller(&request)?.results;
+            results.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+        })?;
+        let deadline = client.clock().monotonic() + GROWTH_TIMEOUT;
+        while producer.partition_count() < count {
+            if client.clock().monotonic() >= deadline {
+                return Err(ErrorCode::RequestTimedOut.into());
+            }
+            producer.poll(METADATA_MAX_AGE)?;
+        }
+        Ok(())
+    }
+}
+
+/// Sets a config of a topic, and waits until all brokers have it.
+fn set_config(client: &Client, topic: &str, name: &str, value: &str) -> Result<(), ClientError> {
+    let config =
+        AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() };
+    let resource = AlterConfigsResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: topic.into(),
+        configs: vec![config],
+        ..Default::default()
+    };
+    let request =
+        IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+    let mut client = client.fork();
+    client.retry(|client| {
+        let responses = client.call(&request)?.responses;
+        responses.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+    })?;
+    client.wait_until_visible(&configs_request(topic, Some(&[name])), &|response| {
+        let mut entries = response.results.iter().flat_map(|it| &it.configs);
+        entries.all(|entry| entry.value.as_deref() == Some(value))
+    });
+    Ok(())
+}
+
+/// Returns the number of partitions that the broker would give to this new topic.
+fn default_count(client: &mut Client, topic: &str) -> Option<i32> {
+    let (name, num_partitions, replication_factor) = (topic.into(), -1, -1);
+    let topic = CreatableTopic { name, num_partitions, replication_factor, ..Default::default() };
+    let request = CreateTopicsRequest {
+        topics: vec![topic],
+        timeout_ms: GROWTH_TIMEOUT.as_millis() as i32,
+        validate_only: true,
+        ..Default::default()
+    };
+    let response = client.call_controller(&request).ok()?;
+    response.topics.first().map(|it| it.num_partitions).filter(|count| *count > 0)
+}
