@@ -16,14 +16,14 @@ pub(super) enum Host {
 }
 
 impl Host {
-    /// Kafka compares a single address as text, so only Java's spelling of it counts.
+    /// Every spelling of an address counts, so that no Deny ACL is without effect because of its form.
     pub(super) fn parse(text: &str) -> Self {
         if text == WILDCARD {
             return Self::Any;
         }
-        match text.parse::<IpAddr>() {
-            Ok(address) if java_text(address) == text => Self::Address(address),
-            _ => Self::parse_range(text).unwrap_or(Self::Nobody),
+        match parse_address(text) {
+            Some(address) => Self::Address(address),
+            None => Self::parse_range(text).unwrap_or(Self::Nobody),
         }
     }
 
@@ -53,12 +53,27 @@ impl Host {
     }
 }
 
-/// Returns the only spelling of an address that matches in an ACL. Java leaves out no group of an IPv6 address.
+/// Returns the host to store in a new ACL: an address as [`java_text`] writes it, and anything else unchanged.
+pub fn stored_host(text: &str) -> String {
+    parse_address(text).map_or_else(|| text.to_owned(), java_text)
+}
+
+/// Returns the only spelling of an address that Kafka 4.4.0 matches, since it compares hosts as text. Java
+/// leaves out no group of an IPv6 address.
 pub fn java_text(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => address.segments().map(|group| format!("{group:x}")).join(":"),
     }
+}
+
+fn parse_address(text: &str) -> Option<IpAddr> {
+    let v6 = || Some(without_brackets(text).parse::<Ipv6Addr>().ok()?.to_canonical());
+    parse_v4(text).map(IpAddr::V4).or_else(v6)
+}
+
+fn without_brackets(text: &str) -> &str {
+    text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text)
 }
 
 /// Unlike the standard library, Kafka accepts leading zeros.
@@ -69,7 +84,7 @@ fn parse_v4(text: &str) -> Option<Ipv4Addr> {
 }
 
 fn parse_v6(text: &str) -> Option<Ipv6Addr> {
-    let text = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    let text = without_brackets(text);
     let without_zone = text.split_once('%').map_or(text, |(address, _)| address);
     without_zone.parse().ok().filter(|address: &Ipv6Addr| address.to_ipv4_mapped().is_none())
 }

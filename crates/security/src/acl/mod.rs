@@ -15,7 +15,7 @@ mod validation;
 pub use ottla_protocol::messages::access_control_entry_record::AccessControlEntryRecord as Acl;
 
 pub use self::filter::AclFilter;
-pub use self::host::java_text;
+pub use self::host::{java_text, stored_host};
 pub use self::index::AclIndex;
 pub use self::policy::{Action, Policy, Verdict};
 pub use self::terms::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};

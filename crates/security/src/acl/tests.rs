@@ -111,14 +111,19 @@ fn removing_one_acl_leaves_the_others_of_the_resource_in_force() {
 }
 
 #[test]
-fn hosts_are_addresses_as_java_writes_them_or_ranges() {
+fn hosts_are_addresses_in_any_spelling_or_ranges() {
     for (host, client, contains) in [
         ("10.0.0.1", "10.0.0.1", true),
         ("10.0.0.1", "::ffff:10.0.0.1", true),
         ("10.0.0.1", "10.0.0.10", false),
         ("localhost", "127.0.0.1", false),
         ("0:0:0:0:0:0:0:1", "::1", true),
-        ("::1", "::1", false),
+        ("::1", "::1", true),
+        ("[::1]", "::1", true),
+        ("::1", "127.0.0.1", false),
+        ("2001:DB8::0001", "2001:db8::1", true),
+        ("::ffff:10.0.0.1", "10.0.0.1", true),
+        ("010.0.0.1", "10.0.0.1", true),
         ("10.0.0.9/24", "10.0.0.255", true),
         ("010.0.0.0/24", "10.0.0.0", true),
         ("10.0.0.0/24", "10.0.1.0", false),

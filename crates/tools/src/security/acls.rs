@@ -10,6 +10,7 @@ use ottla_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAcls
 use ottla_protocol::messages::delete_acls_response::DeleteAclsResponse;
 use ottla_protocol::messages::describe_acls_request::DescribeAclsRequest;
 use ottla_protocol::messages::describe_acls_response::DescribeAclsResponse;
+use ottla_security::acl::stored_host;
 use ottla_types::{JavaTrim as _, SortedMap, SortedSet};
 
 use crate::{ConnectToAny, Console, Failure, Given, Tool};
@@ -199,6 +200,11 @@ fn lines(entries: &SortedSet<Entry>) -> String {
     entries.iter().map(|entry| format!("\t{entry}")).collect::<Vec<_>>().join("\n")
 }
 
+/// Returns the entries with their addresses in the form that Kafka matches.
+fn as_stored(entries: &SortedSet<Entry>) -> SortedSet<Entry> {
+    entries.iter().map(|entry| Entry { host: stored_host(&entry.host), ..entry.clone() }).collect()
+}
+
 impl Tool for Options {
     fn run(self, given: &Given<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
         self.check(given)?;
@@ -385,7 +391,8 @@ impl Options {
                     .into(),
             ));
         }
-        for (resource, mut entries) in acls {
+        for (resource, entries) in acls {
+            let mut entries = as_stored(&entries);
             let existing = describe(client, &resource)?.remove(&resource).unwrap_or_default();
             for entry in entries.intersection(&existing) {
                 let binding = format!("(pattern={resource}, entry={entry})");
@@ -402,7 +409,7 @@ impl Options {
     }
 
     fn remove_acls(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
-        for (resource, entries) in self.acls()? {
+        for (resource, mut entries) in self.acls()? {
             let question = match entries.is_empty() {
                 true => format!(
                     "Are you sure you want to delete all ACLs for resource filter `{resource}`? (y/n)"
@@ -421,6 +428,8 @@ impl Options {
                     continue;
                 }
             }
+            // Another tool may have stored the address as it was typed.
+            entries.extend(as_stored(&entries));
             delete(client, &resource, &entries)?;
         }
         Ok(())
