@@ -3,6 +3,7 @@
 //! `node` builds [`BrokerParts`] and runs its background tasks; `handlers` and `http` use it.
 
 pub mod advertised;
+mod announced_offsets;
 pub mod authorizer;
 pub mod batcher;
 mod broadcast;
@@ -54,6 +55,7 @@ use ottla_types::BrokerId;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+pub use self::announced_offsets::AnnouncedOffsets;
 use self::authorizer::Authorizer;
 pub use self::broadcast::Broadcast;
 pub use self::down_conversions::DownConversions;
@@ -134,6 +136,8 @@ pub struct BrokerParts {
     pub producer_ids: Arc<ProducerIds>,
     /// First batches of producers that later ones must not overtake.
     pub refused_first_batches: RefusedFirstBatches,
+    /// Transactional producers whose offsets are about to arrive.
+    pub announced_offsets: AnnouncedOffsets,
     /// Limits the memory of large requests.
     pub large_requests: LargeRequests,
     /// The quotas of clients, and their use.

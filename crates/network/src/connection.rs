@@ -26,7 +26,7 @@ use bytes::{Bytes, BytesMut};
 use ottla_system::sys::clock::{IdleTimer, sleep, within};
 use ottla_system::sys::watch;
 use thiserror::Error;
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use super::budget::{Budget, Lease};
 use super::frame::{
@@ -52,6 +52,10 @@ const WINDOW: Duration = Duration::from_secs(10);
 /// See [`WINDOW`].
 const PACE: usize = 1024 * 1024;
 
+/// The idle time of a client with [`ConnectionInfo::owes_request`]. librdkafka looks for a coordinator at most
+/// once a second, so it could miss an earlier disconnect.
+const MAX_IDLE_WHILE_OWING: Duration = Duration::from_secs(2);
+
 /// The settings of all connections.
 #[derive(Clone, Debug)]
 pub struct ConnectionSettings {
@@ -76,6 +80,8 @@ pub(super) enum End {
     Refused,
     #[error("timeout while receiving a large request")]
     TooSlow,
+    #[error("the client seems to wait for a coordinator, and a disconnect makes it look again")]
+    Stalled,
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error(transparent)]
@@ -144,6 +150,7 @@ impl Connection {
         match end {
             End::Frame(_) => warn!("Closing connection from {}: {end}", self.info),
             End::TooSlow => warn!("Closing connection from {}: {end}", self.info),
+            End::Stalled => info!("Closing connection from {}: {end}", self.info),
             _ => debug!("Connection from {} ended: {end}", self.info),
         }
         match end {
@@ -183,6 +190,8 @@ impl Connection {
                         self.answer(frame).await?;
                         // Let other connections have their turn.
                         tokio::task::yield_now().await;
+                    } else if self.info.owes_request() {
+                        Box::pin(self.read_unless_stalled(needed)).await?;
                     } else {
                         self.read(needed).await?;
                     }
@@ -316,6 +325,15 @@ impl Connection {
             Poll::Ready(Err(End::Idle(self.settings.max_idle)))
         })
         .await
+    }
+
+    /// Reads as [`Self::read`] does, but may return without bytes once the client owes no request.
+    async fn read_unless_stalled(&mut self, needed: usize) -> Result<(), End> {
+        match within(MAX_IDLE_WHILE_OWING, self.read(needed)).await {
+            Some(result) => result,
+            None if self.info.owes_request() => Err(End::Stalled),
+            None => Ok(()),
+        }
     }
 
     /// Reads the rest of a large frame, which needs `needed` bytes including its size, within the

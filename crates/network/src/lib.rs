@@ -49,6 +49,7 @@ use std::fmt;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -119,13 +120,21 @@ pub struct ConnectionInfo {
     pub history: OnceLock<Arc<dyn Any + Send + Sync>>,
     /// What tells the members of groups that use the connection of its end.
     pub members: OnceLock<Arc<dyn Any + Send + Sync>>,
+    /// True while the client owes a request on another connection. If it stays true and this connection
+    /// is idle for a few seconds, the connection is closed, which makes the client act.
+    pub owes_request: OnceLock<Arc<AtomicBool>>,
 }
 
 impl ConnectionInfo {
     /// A session without requests so far.
     pub fn new(listener: Arc<ListenerInfo>, principal: Principal, peer: SocketAddr) -> Self {
-        let (software, on_close, history, members) = Default::default();
-        Self { listener, principal, peer, software, on_close, history, members }
+        let (software, on_close, history, members, owes_request) = Default::default();
+        Self { listener, principal, peer, software, on_close, history, members, owes_request }
+    }
+
+    /// Returns true while the client owes a request on another connection.
+    pub fn owes_request(&self) -> bool {
+        self.owes_request.get().is_some_and(|it| it.load(Ordering::Relaxed))
     }
 
     /// Returns true if the client is librdkafka, or one of its bindings, which report their own names.

@@ -11,8 +11,8 @@ use ottla_broker::reset::ResetState;
 use ottla_broker::share::persister::Persister;
 use ottla_broker::tiering::Tiering;
 use ottla_broker::{
-    BrokerParts, FetchSessions, LargeRequests, MarkerWriter, MetadataAnswers, OtherBrokers,
-    ProducerIds, Quotas, RefusedFirstBatches,
+    AnnouncedOffsets, BrokerParts, FetchSessions, LargeRequests, MarkerWriter, MetadataAnswers,
+    OtherBrokers, ProducerIds, Quotas, RefusedFirstBatches,
 };
 use ottla_config::{Config, RuntimeConfig, keys};
 use ottla_coordinator::group::GroupConfig;
@@ -95,6 +95,7 @@ pub fn parts(
         successors: Arc::default(),
         producer_ids,
         refused_first_batches: RefusedFirstBatches::default(),
+        announced_offsets: AnnouncedOffsets::default(),
         large_requests: LargeRequests::default(),
         shares: Arc::default(),
         down_conversions: Default::default(),

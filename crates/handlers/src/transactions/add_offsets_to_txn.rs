@@ -6,7 +6,7 @@ use ottla_coordinator::{GROUP_TOPIC, shard_of};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use ottla_protocol::messages::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
-use ottla_types::TopicPartition;
+use ottla_types::{ProducerId, TopicPartition};
 
 use super::producer;
 use crate::RequestContext;
@@ -39,7 +39,12 @@ async fn add(context: &RequestContext<'_>, request: &AddOffsetsToTxnRequest) -> 
         partitions: vec![TopicPartition::new(GROUP_TOPIC, partition)],
         client_version: 0,
     };
-    match context.submit_to_transaction(&request.transactional_id, command).await {
-        Ok(error) | Err(error) => error,
+    let (Ok(error) | Err(error)) =
+        context.submit_to_transaction(&request.transactional_id, command).await;
+    let coordinator = image.partition(GROUP_TOPIC, partition).and_then(|it| it.leader);
+    if error == ErrorCode::None && coordinator == Some(context.broker.node_id) {
+        let producer = ProducerId(request.producer_id);
+        context.broker.announced_offsets.announce(producer, context.connection);
     }
+    error
 }

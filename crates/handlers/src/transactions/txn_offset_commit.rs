@@ -16,7 +16,7 @@ use ottla_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use ottla_security::acl::Operation;
-use ottla_types::{LeaderEpoch, Offset};
+use ottla_types::{LeaderEpoch, Offset, ProducerId};
 
 use super::producer;
 use super::verification::{Client, Target, verify};
@@ -34,6 +34,7 @@ pub async fn handle(
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
     context.emit(|| Event::Committing { group: &request.group_id });
+    context.broker.announced_offsets.arrive(ProducerId(request.producer_id));
     let image = context.image();
     let mut response = TxnOffsetCommitResponse::default();
     let mut offsets = Vec::new();
