@@ -116,6 +116,7 @@ impl Host for Program<'_> {
         let registry = ready.schema_registry.as_ref();
         Ok(Broker {
             servers: ready.bootstrap_servers.clone(),
+            advice_for_containers: options.advice_for_containers(),
             http: http.to_owned(),
             registry: registry
                 .map(|url| url.replacen("://", credentials.as_deref().unwrap_or("://"), 1)),

@@ -43,20 +43,21 @@ pub fn add(config: &Config, listeners: &mut [Listener], endpoints: &mut Vec<Endp
 /// Where neither `advertised.listeners` nor a file's `listeners` are given, all clients are answered
 /// by their origin. An empty host is the container's name, as in Kafka; if that is its id, the host
 /// cannot resolve it and gets `localhost`. Nodes that name others cannot all be there, so they have
-/// no aliases.
+/// no aliases, unless they advertise `localhost` and are meant for this computer's containers.
 fn placement(config: &Config, endpoint: &Endpoint) -> Option<Placement> {
+    // A certificate for `localhost` would not be valid for an address.
+    let has_tls = matches!(endpoint.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl);
+    let can_tell_address = !has_tls && endpoint.host.as_deref() == Some("localhost");
+    if config.is_for_containers(&endpoint.listener) {
+        return can_tell_address.then(|| outside_of_image(false));
+    }
     if !quorum::is_alone(config) {
         return None;
     }
     let advertised = config.get(keys::ADVERTISED_LISTENERS);
     let Some(container) = config.container() else {
-        // A certificate for `localhost` would not be valid for an address.
-        let has_tls =
-            matches!(endpoint.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl);
-        let is_default = advertised.is_none()
-            && !config.has_file()
-            && endpoint.host.as_deref() == Some("localhost");
-        return (is_default && !has_tls).then(|| outside_of_image(config.has_host_flag()));
+        let is_default = advertised.is_none() && !config.has_file();
+        return (is_default && can_tell_address).then(|| outside_of_image(config.has_host_flag()));
     };
     let is_pod = container.is_in_kubernetes || container.is_in_ecs;
     if is_sasl_ssl(config, &endpoint.listener) {

@@ -80,6 +80,9 @@ pub fn configure(
         users: users.map(Arc::clone),
         certificates,
         tls,
+        open_listeners: Vec::from_iter(
+            listeners.iter().filter(|it| it.is_open()).map(|it| it.info().name.clone()),
+        ),
     })
 }
 

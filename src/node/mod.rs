@@ -139,7 +139,7 @@ impl Broker {
         let http = http_listeners::serve_http(&config, platform.descriptors)?;
         let of_users = if config.node().is_broker { &clients } else { &controllers };
         let security = http_security::configure(http.as_ref(), &config, &tls, of_users, platform)?;
-        warn_of_exposure(&config, clients.iter().chain(&controllers), http.as_ref());
+        warn_of_exposure(&config, clients.iter().chain(&controllers), http.as_ref(), &security);
         let logins = sasl::authenticators(clients.iter().chain(&controllers));
         sasl::load_keys(&logins).await?;
         if quorum::is_alone(&config) {
@@ -342,6 +342,7 @@ fn warn_of_exposure<'l>(
     config: &Config,
     bound: impl Iterator<Item = &'l Listener>,
     http: Option<&Http>,
+    security: &HttpSecurity,
 ) {
     if listeners::is_published_on_loopback(config) {
         return;
@@ -351,7 +352,7 @@ fn warn_of_exposure<'l>(
     let names =
         Vec::from_iter(given.iter().filter_map(|it| Some(it.split_once("://")?.0.to_uppercase())));
     let bound = bound.filter(|it| names.contains(&it.info().name));
-    let open_http = http.filter(|_| !ottla_http::metrics_need_login(config));
+    let open_http = http.filter(|_| !ottla_http::metrics_need_login(config, security));
     let exporter = open_http.and_then(Http::exporter_address);
     let http = open_http.map(Http::address);
     if let Some(line) = listeners::exposure_warning(config.has_host_flag(), bound, http, exporter) {

@@ -15,11 +15,11 @@ pub use super::listeners::registry_address as address;
 use super::{Broker, Seeding, StartError, listeners};
 
 /// A socket that does not listen yet.
-pub fn bind_port(host: &str, port: u16, is_private: bool) -> Result<Listener, StartError> {
-    bind_socket(host, port, SocketSettings { is_private, ..SocketSettings::default() })
-}
-
-fn bind_socket(host: &str, port: u16, settings: SocketSettings) -> Result<Listener, StartError> {
+pub fn bind_socket(
+    host: &str,
+    port: u16,
+    settings: SocketSettings,
+) -> Result<Listener, StartError> {
     let info = ListenerInfo { name: REGISTRY_LISTENER.to_owned(), kind: ListenerKind::Broker };
     Ok(Listener::bind(info, host, port, SocketSettings { backlog: 1024, ..settings })?)
 }
@@ -34,11 +34,16 @@ pub(super) fn bind(config: &Config) -> Result<Option<Listener>, StartError> {
     }
     let malformed = || StartError::Bind(format!("{key} is {address}, which is not HOST:PORT"));
     let HostPort(host, port) = HostPort::parse(&address).ok_or_else(malformed)?;
+    let host = if config.is_for_containers(REGISTRY_LISTENER) { "" } else { host };
     // A container's port is published under a fixed number.
     let can_move = config.has_default_registry() && config.container().is_none();
     let listen = |host, port| {
-        let is_private = config.is_private(REGISTRY_LISTENER);
-        let settings = SocketSettings { is_private, is_optional: can_move, ..Default::default() };
+        let settings = SocketSettings {
+            private: config.advice_if_private(REGISTRY_LISTENER),
+            adds_loopback: config.is_opened_by_flag(REGISTRY_LISTENER),
+            is_optional: can_move,
+            ..SocketSettings::default()
+        };
         let listener = bind_socket(host, port, settings)?;
         listener.listen()?;
         Ok(Some(listener))

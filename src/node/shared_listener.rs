@@ -76,16 +76,12 @@ fn is_for_controller(frame: &[u8]) -> bool {
 pub fn call_of_controller(config: &Config) -> Pending<'static, ()> {
     let node = config.node();
     let own = node.listeners.iter().find(|it| it.listener == node.inter_broker_listener).cloned();
-    let is_private = config.is_private(&node.inter_broker_listener);
+    let private = config.advice_if_private(&node.inter_broker_listener);
     Box::pin(async move {
         let own = own.ok_or(io::ErrorKind::NotFound)?;
         let info = ListenerInfo { name: own.listener, kind: ListenerKind::Broker };
-        let settings = SocketSettings {
-            backlog: 50,
-            is_optional: true,
-            is_private,
-            ..SocketSettings::default()
-        };
+        let settings =
+            SocketSettings { backlog: 50, is_optional: true, private, ..SocketSettings::default() };
         let bound = Listener::bind(info, &own.host.unwrap_or_default(), own.port, settings);
         let bound = bound.and_then(|it| it.listen().map(|()| it)).map_err(io::Error::other)?;
         let mut listener = bound.into_acceptor()?;

@@ -28,7 +28,7 @@ from rig.terminal import TIMEOUT
 from rig.values import same
 
 NO_BROKER = 125
-NO_CLIENT = r"ottla: No Kafka client connected to \S+:\d+\. .*--env NAME.\n"
+NO_CLIENT = r"ottla: No Kafka client connected to \S+:\d+\. .*--env NAME\..*\n"
 NO_RECORDS = r"ottla: No Kafka client wrote or read a record at \S+\n"
 ROUND_TRIP = "echo book | ottla produce orders 2> /dev/null && ottla consume orders --stop-at-end"
 # Names each signal and its sender, who is 0 for a terminal. After SIGUSR1 it uses the broker.

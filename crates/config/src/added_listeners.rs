@@ -9,6 +9,7 @@ use ottla_security::sasl::ADDED_LISTENER as SASL_SSL;
 use ottla_security::tls::server_name;
 
 use super::listeners::{Endpoint, SecurityProtocol};
+use super::private::is_local;
 use super::sources::Given;
 use super::{Config, ConfigError, Key, keys};
 
@@ -32,7 +33,12 @@ pub fn is_sasl_ssl(config: &Config, listener: &str) -> bool {
     listener == SASL_SSL && login(config).is_some()
 }
 
-/// A file of that listener. They have no folder, since Kafka would take one for a partition.
+/// Returns true for the listener of `--docker-port`.
+pub(crate) fn is_for_docker(config: &Config, listener: &str) -> bool {
+    listener == DOCKER && config.get(keys::OTTLA_DOCKER_PORT).is_some()
+}
+
+/// A file of the listener of `--sasl-ssl`. They have no folder, since Kafka would take one for a partition.
 pub fn file(config: &Config, name: &str) -> PathBuf {
     let path = config.node.metadata_log_dir.join(format!("sasl-ssl-{name}"));
     std::path::absolute(&path).unwrap_or(path)
@@ -108,7 +114,7 @@ fn add_docker(config: &mut Config, port: u16) -> Result<(), ConfigError> {
         let reason = "adds a listener without a login, so it needs a broker that has PLAINTEXT";
         return Err(refusal(config, key, reason));
     }
-    config.private_listeners.push(DOCKER.to_owned());
+    config.audience.private.push(DOCKER.to_owned());
     add(
         config,
         key,
@@ -130,7 +136,8 @@ fn check_login(config: &Config) -> Result<(), ConfigError> {
     Err(refusal(config, LOGIN, reason))
 }
 
-/// It has the host of the first listener and is private if that is, so it lets in the same computers.
+/// Unless `--host` opens it, it has the host of the first listener and is private if that is, so it lets
+/// in the same computers.
 fn add_sasl_ssl(config: &mut Config, wants_free_ports: bool) -> Result<(), ConfigError> {
     let Some(first) = config.node.listeners.first() else {
         return Err(refusal(config, LOGIN, "needs a node that is a broker"));
@@ -157,13 +164,27 @@ fn add_sasl_ssl(config: &mut Config, wants_free_ports: bool) -> Result<(), Confi
         let reason = "Each must be a host name or an IP address, without a port";
         return Err(config.refuse(keys::OTTLA_SASL_SSL_HOSTS.name, reason));
     }
-    let host = hosts.first().cloned().unwrap_or_else(|| usual_host(config, first).to_owned());
+    let usual = usual_host(config, first).to_owned();
     let protocol = SecurityProtocol::SaslSsl;
     let new = Endpoint { listener: SASL_SSL.to_owned(), host: first.host.clone(), port, protocol };
-    if config.is_private(&first.listener) {
-        config.private_listeners.push(SASL_SSL.to_owned());
-    }
-    add(config, LOGIN, new, &host)
+    let Some(opened) = config.audience.host_of_sasl_ssl.clone() else {
+        if config.is_private(&first.listener) {
+            config.audience.private.push(SASL_SSL.to_owned());
+        }
+        return add(config, LOGIN, new, hosts.first().unwrap_or(&usual));
+    };
+    // The certificate is made for the advertised host, so that cannot depend on the connection.
+    let mut known = hosts.iter().chain([&usual, &opened]);
+    let Some(advertised) = known.find(|it| server_name(it).is_ok() && !is_local(it)) else {
+        return Err(ConfigError::Conflict(format!(
+            "--host with --sasl-ssl needs the name or address by which other machines reach this \
+             one, for the certificate. Add --override {}=NAME",
+            keys::OTTLA_SASL_SSL_HOSTS.name
+        )));
+    };
+    config.audience.opened.push(SASL_SSL.to_owned());
+    let host = Some(opened.clone()).filter(|it| !it.is_empty());
+    add(config, LOGIN, Endpoint { host, ..new }, advertised)
 }
 
 /// What `first` advertises, except a container's id: each new container would need another CA.

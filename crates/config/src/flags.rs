@@ -30,7 +30,7 @@ const REGISTRY_ADDRESS: &str = ":8081";
 pub struct Flags<'a> {
     /// The port for clients; 0 for a free one on 127.0.0.1.
     pub port: Option<u16>,
-    /// The host of the broker and the registry, as [`private::parse_host`] returns it. It opens them.
+    /// The address for other hosts, as [`private::parse_host`] returns it. [`private`] decides what it opens.
     pub host: Option<&'a str>,
     /// With a `port` of 0, the HOST:PORT for clients, while all other ports stay free ones.
     pub fixed_address: Option<&'a str>,
@@ -155,13 +155,8 @@ impl Flags<'_> {
             }
             _ => return false,
         };
-        let (usual_host, port) =
-            if self.port == Some(0) { ("127.0.0.1", ":0") } else { ("", REGISTRY_ADDRESS) };
-        let text = match self.host.unwrap_or(usual_host) {
-            host if host.contains(':') => format!("[{host}]{port}"),
-            host => format!("{host}{port}"),
-        };
-        settings.insert(key.into(), Given { text, origin });
+        let text = if self.port == Some(0) { "127.0.0.1:0" } else { REGISTRY_ADDRESS };
+        settings.insert(key.into(), Given { text: text.into(), origin });
         true
     }
 

@@ -169,6 +169,7 @@ keys! {
     OTTLA_AUTO_CREATE_TOPICS_WAIT_ENABLE: bool = "ottla.auto.create.topics.wait.enable",
     OTTLA_BREAKPOINTS_ENABLE: bool = "ottla.breakpoints.enable",
     OTTLA_COMPRESSED_RECORDS_CHECK_ENABLE: bool = "ottla.compressed.records.check.enable",
+    OTTLA_CONTAINER_LISTENERS: Vec<String> = "ottla.container.listeners",
     OTTLA_CREATE_TOPICS: Option<String> = "ottla.create.topics",
     OTTLA_CREATE_TOPICS_FILE: Option<String> = "ottla.create.topics.file",
     OTTLA_DEV_ENABLE: bool = "ottla.dev.enable",

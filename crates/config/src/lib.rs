@@ -147,8 +147,7 @@ pub struct Config {
     exporter_address: Option<(String, u16)>,
     warnings: Vec<String>,
     without_file: bool,
-    /// The names of the listeners that serve only this computer and its containers.
-    private_listeners: Vec<String>,
+    audience: private::Audience,
     has_default_registry: bool,
     /// See [`flags::TEMPORARY_CLUSTER`].
     temporary_cluster: Option<String>,
@@ -184,13 +183,13 @@ impl Config {
         images::add_dev_switch(&mut gathered, variables);
         defaults::add_dev(&mut gathered.settings);
         defaults::add_breakpoints(&mut gathered.settings);
-        let (mut container, mut private_listeners) = (None, Vec::new());
+        let (mut container, mut audience) = (None, private::Audience::default());
         if variables.is_in_image() {
             flags.check_host_in_image()?;
             container = Some(images::complete(&mut gathered, has_file, variables, root)?);
         } else if !has_file {
             let settings = &mut gathered.settings;
-            private_listeners = private::complete(settings, flags, has_default_registry)?;
+            audience = private::complete(settings, flags, has_default_registry)?;
             flags.add_web_ui(settings);
         } else {
             zookeeper::complete_file(&mut gathered.settings);
@@ -212,7 +211,7 @@ impl Config {
             exporter_address: java_agents::exporter_address(&sources.env, &mut gathered.warnings),
             warnings: gathered.warnings,
             without_file: !has_file,
-            private_listeners,
+            audience,
             has_default_registry,
             temporary_cluster: variables.get(flags::TEMPORARY_CLUSTER).map(str::to_owned),
             container,
@@ -237,6 +236,7 @@ impl Config {
         if config.container.is_some() {
             images::security::complete(&mut config, variables, root)?;
         }
+        private::admit_containers(&mut config)?;
         added_listeners::complete(&mut config, flags.fixed_address.is_some())?;
         config.topics_at_start = config.read_topics_at_start(variables)?;
         tiering::check(&config).map_err(ConfigError::Conflict)?;

@@ -1,8 +1,10 @@
-//! Who can reach a node that has no properties file and runs outside the image. `[P]`
+//! Who can reach the listeners of a node. `[P]`
 //!
-//! Its listeners are *private*: they serve only this computer and its containers. The user opens them
-//! with `--host`, with `listeners`, or by advertising an address that is meant for other hosts. The
-//! crate `network` enforces what is decided here.
+//! Without a properties file and outside the image, they are *private*: they serve only this computer and
+//! its containers. The user opens them with `--host`, with `listeners`, or by advertising an address that is
+//! meant for other hosts. Beside `--sasl-ssl`, `--host` opens only what takes the password over TLS.
+//! `ottla.container.listeners` makes private listeners of those on loopback, in any node. The crate
+//! `network` enforces what is decided here.
 
 use core::net::IpAddr;
 
@@ -13,10 +15,24 @@ use crate::sources::GivenSettings;
 use crate::without_file::{
     self, ADVERTISED, LISTENERS, NAMES, SERVERS, VOTERS, endpoints, entries, listener, text,
 };
-use crate::{Config, ConfigError, keys};
+use crate::{Config, ConfigError, added_listeners, keys};
 
 /// The name of the schema registry's listener.
 pub const REGISTRY_LISTENER: &str = "SCHEMA_REGISTRY_HTTP";
+
+/// The usual advice when a private listener refuses another host.
+pub const USE_HOST_FLAG: &str = "To serve other hosts, start Ottla with --host 0.0.0.0";
+
+/// The listeners whose audience does not follow from their address.
+#[derive(Clone, Default)]
+pub(crate) struct Audience {
+    /// The names of the private listeners.
+    pub private: Vec<String>,
+    /// The names of the listeners that have the address of `--host`.
+    pub opened: Vec<String>,
+    /// The value of `--host`, if it is meant for the listener of `--sasl-ssl`.
+    pub host_of_sasl_ssl: Option<String>,
+}
 
 /// The names by which containers reach their host.
 const HOST_FOR_CONTAINERS: [&str; 9] = [
@@ -42,7 +58,7 @@ pub(crate) fn is_loopback(host: &str) -> bool {
 }
 
 /// Returns true if the name cannot lead another host to this computer.
-fn is_local(host: &str) -> bool {
+pub(crate) fn is_local(host: &str) -> bool {
     is_loopback(host) || host.ends_with(".localhost") || is_host_for_containers(host)
 }
 
@@ -58,13 +74,13 @@ pub fn parse_host(text: &str) -> Result<String, &'static str> {
     }
 }
 
-/// Completes the settings as [`without_file::complete`] does, and returns the names of the private
+/// Completes the settings as [`without_file::complete`] does, and decides who can reach the
 /// listeners. `has_default_registry` is true if the user has asked for a registry without an address.
 pub(crate) fn complete(
     settings: &mut GivenSettings,
     flags: Flags<'_>,
     has_default_registry: bool,
-) -> Result<Vec<String>, ConfigError> {
+) -> Result<Audience, ConfigError> {
     let given = settings.get(LISTENERS).filter(|it| it.origin != flags::PORT);
     let given = given.filter(|it| !it.text.trim().is_empty()).map(|it| it.origin.clone());
     without_file::complete(settings, None);
@@ -72,18 +88,23 @@ pub(crate) fn complete(
     settings.entry(host_check).or_insert_with(|| without_file::implied("true"));
     match (given, flags.host) {
         (Some(origin), Some(_)) => return Err(flags::conflict(flags::HOST, LISTENERS, &origin)),
-        (Some(_), None) => return Ok(Vec::new()),
+        (Some(_), None) => return Ok(Audience::default()),
         (None, _) => {}
     }
 
     let is_advertised_locally =
         endpoints(settings, ADVERTISED).iter().all(|(_, host, _)| is_local(host));
-    let is_private = flags.host.is_none() && is_advertised_locally;
+    let has_login =
+        text(settings, keys::OTTLA_SASL_SSL_LOGIN.name).is_some_and(|it| !it.is_empty());
+    let host_of_sasl_ssl = flags.host.filter(|host| has_login && !is_loopback(host));
+    let plain_host = flags.host.filter(|_| host_of_sasl_ssl.is_none());
+    let is_private = host_of_sasl_ssl.is_some() || (flags.host.is_none() && is_advertised_locally);
     let controllers = text(settings, NAMES).unwrap_or_default().to_uppercase();
-    let (mut private, mut bound) = (Vec::new(), Vec::new());
+    let (mut private, mut opened, mut bound) = (Vec::new(), Vec::new(), Vec::new());
     for (name, mut host, port) in endpoints(settings, LISTENERS) {
         if entries(&controllers).all(|controller| controller != name) {
-            host = flags.host.unwrap_or(host);
+            host = plain_host.unwrap_or(host);
+            opened.extend(plain_host.map(|_| name.clone()));
             private.extend(is_private.then(|| name.clone()));
         } else if host.is_empty() {
             let quorum = quorum_addresses(settings, &name);
@@ -101,14 +122,54 @@ pub(crate) fn complete(
         && entries(&listeners.text).count() == bound.len()
     {
         listeners.text = bound.join(",");
-        if flags.host.is_some() {
+        if plain_host.is_some() {
             flags::HOST.clone_into(&mut listeners.origin);
         }
     }
-    if is_private && has_default_registry {
-        private.push(REGISTRY_LISTENER.to_owned());
+    if has_default_registry {
+        let https = text(settings, keys::OTTLA_HTTP_SSL_ENABLE.name);
+        let has_https = https.is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        if let Some(host) = plain_host.or_else(|| host_of_sasl_ssl.filter(|_| has_https)) {
+            move_registry(settings, host);
+            opened.push(REGISTRY_LISTENER.to_owned());
+        } else if is_private {
+            private.push(REGISTRY_LISTENER.to_owned());
+        }
     }
-    Ok(private)
+    Ok(Audience { private, opened, host_of_sasl_ssl: host_of_sasl_ssl.map(str::to_owned) })
+}
+
+fn move_registry(settings: &mut GivenSettings, host: &str) {
+    if let Some(registry) = settings.get_mut(keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name)
+        && let Some(HostPort(_, port)) = HostPort::parse(&registry.text)
+    {
+        registry.text = HostPort(host, port).to_string();
+    }
+}
+
+/// Returns the `ottla.container.listeners` of a broker whose addresses a command has chosen.
+pub fn container_listeners(has_registry: bool) -> String {
+    if has_registry { format!("PLAINTEXT,{REGISTRY_LISTENER}") } else { "PLAINTEXT".to_owned() }
+}
+
+/// Makes the listeners in `ottla.container.listeners` private ones on all addresses. The settings keep
+/// their loopback addresses, so that Kafka, which does not know the key, serves no stranger with them.
+pub(crate) fn admit_containers(config: &mut Config) -> Result<(), ConfigError> {
+    let key = keys::OTTLA_CONTAINER_LISTENERS;
+    for name in config.get(key).iter().map(|name| name.to_uppercase()) {
+        let registry = config.get(keys::OTTLA_SCHEMA_REGISTRY_LISTENER).unwrap_or_default();
+        let host = match config.node.listeners.iter_mut().find(|it| it.listener == name) {
+            Some(endpoint) => endpoint.host.take(),
+            None if name == REGISTRY_LISTENER => HostPort::parse(&registry).map(|it| it.0.into()),
+            None => None,
+        };
+        if !host.is_some_and(|host| is_loopback(&host)) {
+            let reason = format!("{name} is not a listener for clients on localhost");
+            return Err(config.refuse(key.name, &reason));
+        }
+        config.audience.private.push(name);
+    }
+    Ok(())
 }
 
 /// Returns the addresses of controllers that the user has named, beginning with this node's own.
@@ -127,7 +188,44 @@ fn quorum_addresses<'s>(settings: &'s GivenSettings, listener: &str) -> Vec<Host
 impl Config {
     /// Returns true if the listener of this name serves only this computer and its containers.
     pub fn is_private(&self, listener: &str) -> bool {
-        self.private_listeners.iter().any(|name| name == listener)
+        self.audience.private.iter().any(|name| name == listener)
+    }
+
+    /// Returns the sentence that says how to serve a host which this listener refuses, if it is private.
+    pub fn advice_if_private(&self, listener: &str) -> Option<&'static str> {
+        let advice = if self.is_for_containers(listener) {
+            "To serve other hosts, start a single broker with `ottla --host 0.0.0.0`"
+        } else if added_listeners::is_for_docker(self, listener) {
+            "To serve other hosts, start Ottla with --host 0.0.0.0, and give them its main port"
+        } else if added_listeners::login(self).is_none()
+            || added_listeners::is_sasl_ssl(self, listener)
+        {
+            USE_HOST_FLAG
+        } else if listener == REGISTRY_LISTENER {
+            "To serve other hosts, start Ottla with --host 0.0.0.0 and --override \
+             ottla.http.ssl.enable=true"
+        } else {
+            "Other hosts must use the port of --sasl-ssl, which --host 0.0.0.0 opens"
+        };
+        self.is_private(listener).then_some(advice)
+    }
+
+    /// Returns true if `ottla.container.listeners` names this listener.
+    pub fn is_for_containers(&self, listener: &str) -> bool {
+        self.get(keys::OTTLA_CONTAINER_LISTENERS).iter().any(|it| it.eq_ignore_ascii_case(listener))
+    }
+
+    /// Returns true if this listener has the address of `--host`. It must serve `localhost` too.
+    pub fn is_opened_by_flag(&self, listener: &str) -> bool {
+        self.audience.opened.iter().any(|name| name == listener)
+    }
+
+    /// Returns true if other hosts need the password of `--sasl-ssl` for Kafka, and can reach the web UI.
+    pub fn has_web_ui_beside_open_sasl_ssl(&self) -> bool {
+        self.audience.host_of_sasl_ssl.is_some()
+            && self.get(keys::OTTLA_HTTP_LISTENER).is_some_and(|address| {
+                HostPort::parse(&address).is_some_and(|HostPort(host, _)| !is_loopback(host))
+            })
     }
 
     /// Returns true if `--host` has chosen the address of the broker's listeners.
@@ -199,8 +297,8 @@ mod tests {
                 "PLAINTEXT://[fd00::7]:9092 CONTROLLER://127.0.0.1:9093 [fd00::7]:8081",
             ),
             (
-                Flags { sasl_ssl: Some("a:b"), docker_port: Some(7), ..with(Some(""), None) },
-                "PLAINTEXT://:9092 DOCKER://:7! SASL_SSL://:9094 CONTROLLER://127.0.0.1:9093 :8081",
+                Flags { docker_port: Some(7), ..with(Some(""), None) },
+                "PLAINTEXT://:9092 DOCKER://:7! CONTROLLER://127.0.0.1:9093 :8081",
             ),
         ] {
             assert_eq!(listeners(flags, "").unwrap(), expected);
@@ -211,6 +309,46 @@ mod tests {
         ] {
             let error = listeners(with(Some("127.0.0.1"), None), variables).unwrap_err();
             assert!(error.to_string().contains(reason), "{error}");
+        }
+    }
+
+    #[test]
+    fn beside_a_password_the_host_flag_opens_only_what_takes_it_over_tls() {
+        let with = |host| Flags { host: Some(host), sasl_ssl: Some("a:b"), ..Flags::default() };
+        let opened = "PLAINTEXT://:9092! SASL_SSL://:9094 CONTROLLER://127.0.0.1:9093 :8081";
+        let named = "KAFKA_OTTLA_SASL_SSL_HOSTS=devbox";
+        assert_eq!(listeners(with(""), named).unwrap(), format!("{opened}!"));
+        let https = format!("{named} KAFKA_OTTLA_HTTP_SSL_ENABLE=true");
+        assert_eq!(listeners(with(""), &https).unwrap(), opened);
+        for (host, variables, start) in [
+            ("192.0.2.7", "", "PLAINTEXT://:9092! SASL_SSL://192.0.2.7:9094 "),
+            ("", "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://devbox:9092", "PLAINTEXT://:9092! "),
+            ("127.0.0.1", "", "PLAINTEXT://127.0.0.1:9092 SASL_SSL://127.0.0.1:9094 "),
+        ] {
+            let found = listeners(with(host), variables).unwrap();
+            assert!(found.starts_with(start), "{found}");
+        }
+        for variables in ["", "KAFKA_OTTLA_SASL_SSL_HOSTS=localhost,host.docker.internal"] {
+            let error = listeners(with(""), variables).unwrap_err().to_string();
+            assert!(error.contains("ottla.sasl.ssl.hosts"), "{error}");
+        }
+    }
+
+    #[test]
+    fn only_client_listeners_on_loopback_can_be_extended_to_containers() {
+        let with = |names: &str| {
+            let all = "PLAINTEXT://localhost:9092,PLAINTEXT_HOST://:7,CONTROLLER://localhost:9093";
+            let registry = "KAFKA_OTTLA_SCHEMA_REGISTRY_LISTENER=:8081";
+            let variables =
+                format!("KAFKA_LISTENERS={all} {registry} KAFKA_OTTLA_CONTAINER_LISTENERS={names}");
+            listeners(Flags::default(), &variables)
+        };
+        assert_eq!(
+            with("plaintext").unwrap(),
+            "PLAINTEXT://:9092! PLAINTEXT_HOST://:7 CONTROLLER://localhost:9093 :8081"
+        );
+        for name in ["PLAINTEXT_HOST", "CONTROLLER", "OTHER", REGISTRY_LISTENER] {
+            assert!(with(name).unwrap_err().to_string().contains("not a listener"), "{name}");
         }
     }
 

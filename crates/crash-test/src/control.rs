@@ -31,6 +31,8 @@ const PARTITIONS: i32 = 3;
 pub struct Broker {
     /// The `HOST:PORT` of its plaintext listener.
     pub servers: String,
+    /// Says how a service in a container reaches it. It is empty, or begins with a space.
+    pub advice_for_containers: String,
     /// The `HOST:PORT` of its HTTP listener.
     pub http: String,
     /// The URL of its schema registry, with credentials if it needs some.

@@ -8,7 +8,7 @@ use ottla_broker::events::{Event, Observer, Origin};
 use ottla_broker::faults::recent::cut;
 use ottla_broker::members::MemberRequest;
 use ottla_coordinator::group::command::GroupEvent;
-use ottla_network::{ConnectionInfo, Mismatch, MismatchObserver};
+use ottla_network::{ConnectionInfo, Mismatch, MismatchObserver, RefusedPeer};
 use ottla_partition::waiters::Isolation;
 use ottla_protocol::RawTaggedField;
 use ottla_protocol::apis::Api;
@@ -101,6 +101,12 @@ impl MismatchObserver for Diagnostics {
         self.usage.note_client();
         if let Some(hints) = &self.hints {
             evidence::of_mismatch(hints, connection, mismatch);
+        }
+    }
+
+    fn refused_peer(&self, peer: RefusedPeer) {
+        if let Some(hints) = &self.hints {
+            hints.explain_refused_peer(peer);
         }
     }
 }

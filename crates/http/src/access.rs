@@ -2,7 +2,7 @@
 //!
 //! The page must not show more than its user can read as a client. So it needs a login if the broker
 //! has an authorizer or a client listener other than PLAINTEXT. That of `--sasl-ssl` does not count: it
-//! is there to suit an application's settings, and protects nothing.
+//! is there to suit an application's settings, and protects nothing unless `--host` has opened it alone.
 //!
 //! Besides, other sites must not read the data through the browser of a person who can reach the
 //! broker. A browser lets them neither read responses nor add a header to requests, unless the name of
@@ -205,6 +205,7 @@ pub fn needs_credentials(config: &Config) -> bool {
     let mut own = config.node().listeners.iter().filter(|it| !is_sasl_ssl(config, &it.listener));
     !config.get(keys::AUTHORIZER_CLASS_NAME).is_empty()
         || own.any(|endpoint| endpoint.protocol != SecurityProtocol::Plaintext)
+        || config.has_web_ui_beside_open_sasl_ssl()
 }
 
 /// True for hosts that no stranger can give to a site: addresses, the names of the rule, and those

@@ -1,19 +1,21 @@
 //! What the HTTP server demands because the node demands it of all Kafka clients. `[P]`
 //!
-//! An explicit value of the setting in question always wins.
+//! Only the listeners that other hosts can reach count, whose names are in `open`. If there are none, all
+//! count. An explicit value of the setting in question always wins.
 
 use ottla_config::listeners::{Endpoint, SecurityProtocol};
 use ottla_config::{Config, keys};
 
-/// Returns the listeners for clients, or those of a node that is only a controller.
-fn listeners(config: &Config) -> &[Endpoint] {
+/// Returns the listeners that count among those for clients, or those of a node that is only a controller.
+fn listeners<'c>(config: &'c Config, open: &'c [String]) -> impl Iterator<Item = &'c Endpoint> {
     let node = config.node();
-    if node.is_broker { &node.listeners } else { &node.controller_listeners }
+    let all = if node.is_broker { &node.listeners } else { &node.controller_listeners };
+    all.iter().filter(move |endpoint| open.is_empty() || open.contains(&endpoint.listener))
 }
 
 /// Returns true if no listener accepts an anonymous client.
-pub fn all_clients_authenticate(config: &Config) -> bool {
-    listeners(config).iter().all(|endpoint| match endpoint.protocol {
+pub fn all_clients_authenticate(config: &Config, open: &[String]) -> bool {
+    listeners(config, open).all(|endpoint| match endpoint.protocol {
         SecurityProtocol::Plaintext => false,
         SecurityProtocol::Ssl => {
             let client_auth = config.listener(&endpoint.listener).text("ssl.client.auth");
@@ -25,11 +27,11 @@ pub fn all_clients_authenticate(config: &Config) -> bool {
 
 /// Returns true if all clients must use TLS, and the user has not decided whether HTTP uses it.
 /// Passwords must then not cross the network.
-pub fn lacks_https(config: &Config) -> bool {
+pub fn lacks_https(config: &Config, open: &[String]) -> bool {
     let has_tls = |endpoint: &Endpoint| {
         matches!(endpoint.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
     };
-    !config.is_set(keys::OTTLA_HTTP_SSL_ENABLE.name) && listeners(config).iter().all(has_tls)
+    !config.is_set(keys::OTTLA_HTTP_SSL_ENABLE.name) && listeners(config, open).all(has_tls)
 }
 
 #[cfg(test)]
@@ -57,8 +59,13 @@ mod tests {
             ];
             settings.extend(setting);
             let config = Config::from_overrides(&settings).unwrap();
-            let found = (all_clients_authenticate(&config), lacks_https(&config));
-            assert_eq!(found, expected, "{protocols} {setting:?}");
+            let found =
+                |open| (all_clients_authenticate(&config, open), lacks_https(&config, open));
+            let both = ["A", "B"].map(String::from);
+            assert_eq!([found(&both), found(&[])], [expected; 2], "{protocols} {setting:?}");
+            if protocols.starts_with("A:SASL_SSL") && setting.is_none() {
+                assert_eq!(found(&both[..1]), (true, true), "{protocols}");
+            }
         }
     }
 }

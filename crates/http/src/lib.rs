@@ -400,7 +400,7 @@ async fn open(
 ) -> Option<(Box<dyn Stream>, Option<Peer>)> {
     let address = SocketAddr::new(address.ip().to_canonical(), address.port());
     let own_ip = stream.local_addr().ok()?.ip().to_canonical();
-    let is_on_this_host = address.ip().is_loopback() || address.ip() == own_ip;
+    let is_on_this_host = ottla_network::is_local_client(address.ip(), own_ip);
     let mut first = [0];
     stream.peek(&mut first).await.ok()?;
     let Some(tls) = tls else {
@@ -494,11 +494,13 @@ impl HttpState {
         let takes_password = if path == "/metrics" {
             // A user who has set the key has decided how Prometheus logs in.
             !config.is_set(keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE.name)
-                && metrics_need_login(&config)
+                && metrics_need_login(&config, &broker.security)
         } else {
             !PROBES.contains(&path)
         };
-        takes_password && broker.security.users.is_some() && client_security::lacks_https(&config)
+        takes_password
+            && broker.security.users.is_some()
+            && client_security::lacks_https(&config, &broker.security.open_listeners)
     }
 
     /// Only those who may use the page can make the node keep a large form in memory.
@@ -538,7 +540,7 @@ impl HttpState {
     async fn in_sync(&self, peer: Option<&Peer>) -> Result<String, String> {
         let broker = self.ready().await?;
         let config = broker.parts.config.current();
-        let is_open = !metrics_need_login(&config) && !is_unasked(&config);
+        let is_open = !metrics_need_login(&config, &broker.security) && !is_unasked(&config);
         readiness::in_sync(broker, peer.is_some() && is_open)
     }
 
@@ -552,7 +554,7 @@ impl HttpState {
         {
             return text(status, reason);
         }
-        if metrics_need_login(&config) {
+        if metrics_need_login(&config, &broker.security) {
             let principal = match self.logins.authenticate(broker, peer, headers).await {
                 Ok(principal) => principal,
                 Err(failure) => return challenge(failure),
@@ -579,12 +581,12 @@ fn is_unasked(config: &Config) -> bool {
 }
 
 /// Returns true if `/metrics` requires credentials.
-pub fn metrics_need_login(config: &Config) -> bool {
+pub fn metrics_need_login(config: &Config, security: &HttpSecurity) -> bool {
     let key = keys::OTTLA_HTTP_METRICS_LOGIN_ENABLE;
     if config.is_set(key.name) {
         return config.get(key);
     }
-    client_security::all_clients_authenticate(config)
+    client_security::all_clients_authenticate(config, &security.open_listeners)
         || (is_unasked(config) && needs_credentials(config))
 }
 

@@ -53,6 +53,8 @@ pub struct HttpSecurity {
     pub certificates: bool,
     /// Its keys, which the schema registry uses, too.
     pub tls: Option<Arc<ServerTls>>,
+    /// The names of the listeners for clients that other hosts can reach.
+    pub open_listeners: Vec<String>,
 }
 
 /// Why a request has no principal.

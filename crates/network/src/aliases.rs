@@ -9,8 +9,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use ottla_system::sys::os::process::open_proc;
+use ottla_system::sys::os::{self, Route};
 
 use super::ListenerInfo;
+use super::peer_gate::is_container_bridge;
 use super::routes::Routes;
 
 /// Addresses from which Docker Desktop and Podman's virtual machine forward published ports. With the
@@ -52,7 +54,7 @@ enum Origin {
     Neighbour,
     /// The published port of a container or a virtual machine.
     Forwarded,
-    /// Another host beyond a gateway.
+    /// Another host beyond a gateway, or behind a sidecar.
     Routed,
     /// Other connections over IPv6.
     Unknown,
@@ -92,6 +94,7 @@ pub struct Aliases {
     /// `None` while they are unknown, which on other systems than Linux they stay.
     routes: Option<Routes>,
     read_routes: fn() -> io::Result<Routes>,
+    find_route: fn(IpAddr, IpAddr) -> io::Result<Route>,
 }
 
 impl Aliases {
@@ -105,6 +108,7 @@ impl Aliases {
             localhost: alias(listener, "LOCALHOST"),
             routes: None,
             read_routes,
+            find_route: os::find_route,
         }
     }
 
@@ -115,14 +119,8 @@ impl Aliases {
 
     /// The alias for a connection from `peer` to the address `local`.
     pub fn choose(&mut self, peer: IpAddr, local: IpAddr) -> Option<Arc<ListenerInfo>> {
-        // An IPv6 address can need a scope, and not every client can parse one. But on another host,
-        // `localhost` is sure to fail.
-        let is_usable = match local {
-            IpAddr::V4(_) => true,
-            IpAddr::V6(local) => {
-                self.placement == Placement::OpenComputer && !local.is_unicast_link_local()
-            }
-        };
+        // Such an address needs the name of an interface, which only the client knows.
+        let is_usable = !matches!(local, IpAddr::V6(local) if local.is_unicast_link_local());
         match decide(self.placement, self.origin(peer, local)) {
             Advertised::Localhost => Some(Arc::clone(&self.localhost)),
             Advertised::Destination if is_usable => {
@@ -134,10 +132,14 @@ impl Aliases {
 
     fn origin(&mut self, peer: IpAddr, local: IpAddr) -> Origin {
         match peer {
-            _ if peer.is_loopback() => Origin::Loopback,
+            _ if peer.is_loopback() && local.is_loopback() => Origin::Loopback,
+            _ if peer.is_loopback() => Origin::Routed,
             _ if peer == local => Origin::OwnAddress,
             IpAddr::V4(peer) => self.origin_by_route(peer),
-            IpAddr::V6(_) => Origin::Unknown,
+            IpAddr::V6(_) => match (self.find_route)(local, peer) {
+                Ok(Route::Direct(interface)) if is_container_bridge(&interface) => Origin::Bridged,
+                _ => Origin::Unknown,
+            },
         }
     }
 
@@ -206,12 +208,22 @@ mod tests {
             ("203.0.113.9", OWN, ["", "", OWN, "", OWN]),
             ("192.0.2.8", OWN, ["", OWN, OWN, "", OWN]),
             ("127.0.0.1", "127.0.0.1", ["", "", LOCAL, "", LOCAL]),
+            ("127.0.0.6", OWN, ["", "", OWN, "", OWN]),
             (OWN, OWN, [OWN, "", LOCAL, "", LOCAL]),
             ("fe80::7", "fe80::7", ["", "", LOCAL, "", LOCAL]),
             ("2001:db8::8", "2001:db8::7", [""; 5]),
         ] {
             assert_eq!(all.each_mut().map(|it| host(it, peer, local)), expected, "{peer}");
         }
+    }
+
+    #[test]
+    fn a_container_that_uses_ipv6_gets_the_address_that_it_dialled() {
+        let mut aliases = aliases(Computer);
+        aliases.find_route = |_, _| Ok(Route::Direct("docker0".to_owned()));
+        assert_eq!(host(&mut aliases, "fd00::2", "fd00::1"), "fd00::1");
+        aliases.find_route = |_, _| Ok(Route::Direct("eth0".to_owned()));
+        assert_eq!(host(&mut aliases, "fd00::2", "fd00::1"), "");
     }
 
     #[test]

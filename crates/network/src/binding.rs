@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::sync::Arc;
 use std::task::Poll;
 
 use ottla_system::sys::{os, resolver};
@@ -10,12 +11,13 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpStream;
 use tracing::warn;
 
+use super::MismatchObserver;
 use super::listener::SocketSettings;
-use super::peer_gate;
+use super::peer_gate::{self, RefusedPeer};
 
 pub(super) const ANY_IPV4: &str = "0.0.0.0";
 
-/// A private listener logs the first refusal of at most this many addresses.
+/// A private listener reports the refusals of at most this many addresses, and logs the first of each.
 const MAX_LOGGED_PEERS: usize = 100;
 
 /// True if a listener on `host:port` would fail because the port is in use.
@@ -37,7 +39,7 @@ pub(super) struct Bound {
 pub(super) fn bind(host: &str, port: u16, settings: &SocketSettings) -> io::Result<Bound> {
     let is_dual_stack = host.is_empty() || (host == ANY_IPV4 && !settings.ipv4_only);
     let addresses: Vec<SocketAddr> =
-        if is_dual_stack && settings.is_private && !os::can_find_routes() {
+        if is_dual_stack && settings.private.is_some() && !os::can_find_routes() {
             vec![(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]
         } else if is_dual_stack {
             vec![(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()]
@@ -56,7 +58,18 @@ pub(super) fn bind(host: &str, port: u16, settings: &SocketSettings) -> io::Resu
     let mut bound = Bound { address, sockets, is_ipv6_taken: false };
     let names_both =
         address.ip().is_loopback() && addresses.iter().any(|it| it.ip() == Ipv6Addr::LOCALHOST);
-    if address.is_ipv4() && (names_both || is_dual_stack) {
+    let adds_loopback = settings.adds_loopback && !address.ip().is_unspecified();
+    if adds_loopback && address.ip() != Ipv4Addr::LOCALHOST {
+        let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, address.port()));
+        let second =
+            bind_first(&[loopback], leaves_overlaps_to_system, |it| bind_one(it, settings));
+        let named =
+            |error: io::Error| io::Error::new(error.kind(), format!("{error} at {loopback}"));
+        bound.sockets.push(second.map_err(named)?);
+    }
+    if (address.is_ipv4() && (names_both || is_dual_stack))
+        || (adds_loopback && address.ip() != Ipv6Addr::LOCALHOST)
+    {
         match bind_one((Ipv6Addr::LOCALHOST, address.port()).into(), settings) {
             Ok(second) => bound.sockets.push(second),
             // Kafka needs no IPv6 for `localhost`, so no error there stops the start.
@@ -86,7 +99,8 @@ fn split_by_family(
 #[derive(Debug)]
 pub struct Acceptor {
     sockets: Vec<tokio::net::TcpListener>,
-    is_private: bool,
+    private: Option<&'static str>,
+    observer: Option<Arc<dyn MismatchObserver>>,
     /// The addresses whose refusal has been logged.
     logged_peers: Vec<IpAddr>,
 }
@@ -95,7 +109,13 @@ impl Acceptor {
     pub(super) fn new(sockets: Vec<TcpListener>, settings: &SocketSettings) -> io::Result<Self> {
         let sockets = sockets.into_iter().map(tokio::net::TcpListener::from_std);
         let sockets = sockets.collect::<Result<_, _>>()?;
-        Ok(Self { sockets, is_private: settings.is_private, logged_peers: Vec::new() })
+        Ok(Self { sockets, private: settings.private, observer: None, logged_peers: Vec::new() })
+    }
+
+    /// Tells the observer, if there is one, of the peers that a private listener refuses.
+    #[must_use]
+    pub fn with_observer(self, observer: Option<Arc<dyn MismatchObserver>>) -> Self {
+        Self { observer, ..self }
     }
 
     /// The next connection and its peer. None is lost if the future is dropped. A private listener
@@ -109,26 +129,27 @@ impl Acceptor {
                 polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
             })
             .await?;
-            if !self.is_private || self.admits(peer.ip().to_canonical(), stream.local_addr()?) {
+            let Some(advice) = self.private else { return Ok((stream, peer)) };
+            let (address, local) = (peer.ip().to_canonical(), stream.local_addr()?);
+            let own = local.ip().to_canonical();
+            if peer_gate::admits(address, own, || os::find_route(own, address).ok()) {
                 return Ok((stream, peer));
             }
+            self.report(RefusedPeer { address, port: local.port(), advice });
         }
     }
 
-    fn admits(&mut self, peer: IpAddr, local: SocketAddr) -> bool {
-        let own = local.ip().to_canonical();
-        if peer_gate::admits(peer, own, || os::find_route(own, peer).ok()) {
-            return true;
+    fn report(&mut self, peer: RefusedPeer) {
+        if !self.logged_peers.contains(&peer.address) {
+            if self.logged_peers.len() == MAX_LOGGED_PEERS {
+                return;
+            }
+            self.logged_peers.push(peer.address);
+            warn!("{peer}");
         }
-        if self.logged_peers.len() < MAX_LOGGED_PEERS && !self.logged_peers.contains(&peer) {
-            self.logged_peers.push(peer);
-            warn!(
-                "Refused a connection from {peer} to port {}, which serves only this computer and \
-                 its containers. To serve other hosts, start Ottla with --host 0.0.0.0",
-                local.port()
-            );
+        if let Some(observer) = &self.observer {
+            observer.refused_peer(peer);
         }
-        false
     }
 }
 
@@ -251,10 +272,20 @@ mod tests {
 
     #[test]
     fn a_private_listener_is_on_loopback_where_routes_are_unknown() {
-        let settings = SocketSettings { is_private: true, ..SocketSettings::default() };
+        let settings = SocketSettings { private: Some(""), ..SocketSettings::default() };
         for socket in bind("", 0, &settings).unwrap().sockets {
             let address = socket.local_addr().unwrap();
             assert!(os::can_find_routes() || address.ip().is_loopback(), "{address}");
+        }
+    }
+
+    #[test]
+    fn loopback_is_added_only_where_a_listener_lacks_it() {
+        let settings = SocketSettings { adds_loopback: true, ..SocketSettings::default() };
+        for host in ["", "127.0.0.1", "localhost"] {
+            let sockets = bind(host, 0, &settings).unwrap().sockets;
+            let ipv4 = sockets.iter().filter(|it| it.local_addr().unwrap().is_ipv4());
+            assert_eq!(ipv4.count(), 1, "{host}");
         }
     }
 

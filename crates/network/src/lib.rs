@@ -70,6 +70,7 @@ pub use self::frame::UNCOUNTED_BYTES;
 pub use self::http_client::{HttpClient, HttpError, read_response};
 pub use self::http_pool::{HttpPool, HttpPoolError, HttpPoolSettings, HttpProxy};
 pub use self::listener::{BindError, Listener, Serving, Shared, SocketSettings};
+pub use self::peer_gate::{RefusedPeer, is_local_client};
 pub use self::tls::TlsAcceptor;
 pub use self::tokens::TokenRefresher;
 pub use self::uninterrupted::uninterrupted;
@@ -165,10 +166,13 @@ pub enum Mismatch {
     },
 }
 
-/// Is told of each [`Mismatch`].
+/// Is told of each [`Mismatch`] and [`RefusedPeer`].
 pub trait MismatchObserver: fmt::Debug + Send + Sync {
     /// Must not block.
     fn refused(&self, connection: &ConnectionInfo, mismatch: Mismatch);
+
+    /// Is called when a private listener has closed the connection of another host. It must not block.
+    fn refused_peer(&self, peer: RefusedPeer);
 }
 
 /// Runs when the connection and its last request have ended. It must not block.

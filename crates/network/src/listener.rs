@@ -45,9 +45,12 @@ pub struct SocketSettings {
     pub ipv4_only: bool,
     /// The node can do without it, and does not wait for a port that is in use.
     pub is_optional: bool,
-    /// It serves only this computer and its containers. Where containers arrive on loopback, it binds
-    /// only that in place of all addresses.
-    pub is_private: bool,
+    /// A private listener serves only this computer and its containers, and gives this advice when it
+    /// refuses another host. Where containers arrive on loopback, it binds only that in place of all
+    /// addresses.
+    pub private: Option<&'static str>,
+    /// A listener on one address also binds `127.0.0.1` and `::1`.
+    pub adds_loopback: bool,
 }
 
 /// A listener's address cannot be bound.
@@ -158,7 +161,7 @@ impl Listener {
 
     /// Returns true if other hosts can connect.
     pub fn is_open(&self) -> bool {
-        !self.settings.is_private && !self.address.ip().to_canonical().is_loopback()
+        self.settings.private.is_none() && !self.address.ip().to_canonical().is_loopback()
     }
 
     /// The bound address, with the real port.
@@ -211,7 +214,8 @@ impl Listener {
         let (stop, stopping) = watch::channel(false);
         let runtime = shared.runtimes.first().cloned().unwrap_or_else(Handle::current);
         let _inside = runtime.enter();
-        let socket = Acceptor::new(self.sockets.into_inner(), &self.settings)?;
+        let socket = Acceptor::new(self.sockets.into_inner(), &self.settings)?
+            .with_observer(shared.settings.observer.clone());
         let accepting = Accepting {
             socket,
             info: self.info,

@@ -4,6 +4,7 @@
 //! asks the system for that route for each connection, since bridges come and go. In doubt, a peer is
 //! refused. `aliases` must not be used for this: it only chooses an address, and guesses.
 
+use core::fmt;
 use core::net::IpAddr;
 
 use ottla_system::sys::os::Route;
@@ -11,11 +12,43 @@ use ottla_system::sys::os::Route;
 /// The bridges of Docker, Podman, CNI and nerdctl that have one of these names and a number.
 const NUMBERED_BRIDGES: [&str; 5] = ["docker", "podman", "cni-podman", "cni", "nerdctl"];
 
+/// A connection that a private listener has closed. It displays as the text of its warning and its hint.
+#[derive(Clone, Copy, Debug)]
+pub struct RefusedPeer {
+    /// The address of the peer.
+    pub address: IpAddr,
+    /// The port that it has connected to.
+    pub port: u16,
+    /// The sentence that says how to serve it.
+    pub advice: &'static str,
+}
+
+impl fmt::Display for RefusedPeer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { address, port, advice } = self;
+        write!(
+            f,
+            "Refused a connection from {address} to port {port}, which serves only this computer \
+             and its containers. {advice}."
+        )
+    }
+}
+
+/// Returns true if a program on this computer has connected from `peer` to the address `local` for
+/// itself. Such a connection leaves from loopback only if it goes to loopback. A sidecar such as
+/// Istio's passes strangers on from 127.0.0.6 to the address that they have dialled.
+pub fn is_local_client(peer: IpAddr, local: IpAddr) -> bool {
+    peer == local || (peer.is_loopback() && local.is_loopback())
+}
+
 /// Decides about a connection from `peer` to the address `local`. `route` finds the route back, and
 /// is not called for the usual clients on this computer.
 pub fn admits(peer: IpAddr, local: IpAddr, route: impl FnOnce() -> Option<Route>) -> bool {
-    if peer.is_loopback() || peer == local {
+    if is_local_client(peer, local) {
         return true;
+    }
+    if peer.is_loopback() {
+        return false;
     }
     // Every interface has this network, so the route does not say where the peer is.
     if matches!(peer, IpAddr::V6(peer) if peer.is_unicast_link_local()) {
@@ -28,7 +61,8 @@ pub fn admits(peer: IpAddr, local: IpAddr, route: impl FnOnce() -> Option<Route>
     }
 }
 
-fn is_container_bridge(interface: &str) -> bool {
+/// Returns true for the default name of a container engine's bridge.
+pub fn is_container_bridge(interface: &str) -> bool {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit());
     let is_network_id = |text: &str| {
         text.len() == 12 && text.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
@@ -59,6 +93,8 @@ mod tests {
             ("10.42.0.2", on("cni0"), true),
             ("10.4.0.2", on("nerdctl0"), true),
             ("fd00::2", on("br-0123456789ab"), true),
+            ("127.0.0.6", Some(Route::Local), false),
+            ("127.0.0.1", Some(Route::Local), false),
             ("192.0.2.20", on("eth0"), false),
             ("192.0.2.20", on("br0"), false),
             ("192.0.2.20", on("br-lan"), false),

@@ -54,7 +54,8 @@ fn bind_one(
     let shares_port = all.any(|other| other != endpoint && other.port == endpoint.port);
     let settings = SocketSettings {
         is_optional: false,
-        is_private: config.is_private(&endpoint.listener),
+        private: config.advice_if_private(&endpoint.listener),
+        adds_loopback: config.is_opened_by_flag(&endpoint.listener),
         ipv4_only: shares_port && endpoint.port != 0,
         backlog: config.get(keys::SOCKET_LISTEN_BACKLOG_SIZE),
         send_buffer: given_size(config, keys::SOCKET_SEND_BUFFER_BYTES),

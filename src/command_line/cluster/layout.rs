@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use ottla_config::defaults::replication_settings;
 use ottla_config::flags::{as_log_dir, may_write_unasked};
+use ottla_config::private::container_listeners;
 use ottla_config::retention::is_unlimited_locally;
 use ottla_config::seed::has_schemas;
 use ottla_config::{Key, keys};
@@ -34,6 +35,8 @@ pub struct Addresses {
     controller: String,
     pub http: Option<String>,
     registry: Option<String>,
+    /// The value of `ottla.container.listeners`.
+    for_containers: Option<String>,
 }
 
 pub struct Layout {
@@ -91,7 +94,8 @@ impl Layout {
             if let Some(host) = registry.as_deref().and_then(|it| it.strip_suffix(":0")) {
                 registry = Some(format!("{host}:{}", reserved.reserve()?));
             }
-            nodes.push(Addresses { address, controller, http, registry });
+            let for_containers = for_containers(arguments, registry.is_some());
+            nodes.push(Addresses { address, controller, http, registry, for_containers });
         }
         reserved.hand_over();
         if arguments.port != 0 {
@@ -144,7 +148,7 @@ impl Layout {
 
     pub fn properties(&self, id: u16) -> String {
         let voters = (1..).zip(&self.nodes).map(|(id, node)| format!("{id}@{}", node.controller));
-        let Addresses { address, controller, http, registry } = self.node(id);
+        let Addresses { address, controller, http, registry, for_containers } = self.node(id);
         let listeners = format!("PLAINTEXT://{address},CONTROLLER://{controller}");
         let mut text = format!(
             "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={}\n\
@@ -159,6 +163,7 @@ impl Layout {
         }
         let docker_port = self.docker_port.map(|first| (first + id - 1).to_string());
         let own = [
+            (keys::OTTLA_CONTAINER_LISTENERS.name, for_containers),
             (keys::OTTLA_DOCKER_PORT.name, &docker_port),
             (keys::OTTLA_HTTP_LISTENER.name, http),
             (keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name, registry),
@@ -237,6 +242,14 @@ fn registry_listener(arguments: &Arguments, seed: Option<&str>, index: u16) -> O
     let usual =
         (arguments.schema_registry || is_implied).then(|| nth_address(usual.to_owned(), index))?;
     Some(if arguments.port != 0 && is_taken(&usual) { "127.0.0.1:0".to_owned() } else { usual })
+}
+
+/// Returns a node's `ottla.container.listeners`. An address that the user has chosen stays as it is.
+fn for_containers(arguments: &Arguments, has_registry: bool) -> Option<String> {
+    let is_given = |name| given(arguments, name).is_some();
+    let has_own_registry = has_registry && !is_given(keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name);
+    (arguments.port != 0 && !is_given(keys::OTTLA_CONTAINER_LISTENERS.name))
+        .then(|| container_listeners(has_own_registry))
 }
 
 /// The nodes get it in their files, over which a variable would win without a word.

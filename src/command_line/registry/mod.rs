@@ -19,7 +19,7 @@ use tracing::{info, warn};
 
 pub use self::settings::Settings;
 use super::{CommandError, key_and_value};
-use crate::node::registry::bind_port;
+use crate::node::registry::bind_socket;
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -76,7 +76,7 @@ async fn start(settings: Settings, typed: &[String]) -> Result<Server, Box<dyn s
     let mut urls = Vec::new();
     for (host, port, has_tls) in settings.listeners()? {
         let tls = has_tls.then(|| settings.tls()).transpose()?;
-        let listener = bind_port(&host, port, settings.is_private())?;
+        let listener = bind_socket(&host, port, settings.socket())?;
         let address = listener.local_address();
         warnings.extend(tls.iter().flat_map(|tls| tls.warnings()));
         let needs_login = access.users.is_some() || tls.iter().any(|it| it.requires_certificate());

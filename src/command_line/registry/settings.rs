@@ -12,9 +12,11 @@ use std::time::Duration;
 
 use ottla_client::ClientSettings;
 use ottla_config::images::variables::Variables;
+use ottla_config::private::USE_HOST_FLAG;
 use ottla_config::providers::resolve_properties;
 use ottla_config::{Sources, java_options, keys};
 use ottla_http::registry::{BROKER_TIMEOUT, CLIENT_ID, Cors, PasswordFile, Standalone};
+use ottla_network::SocketSettings;
 use ottla_registry::{Defaults, Level, TopicSettings};
 use ottla_security::sasl::jaas;
 use ottla_security::tls::{ServerTls, java_option};
@@ -103,9 +105,16 @@ impl Settings {
         Ok(Self { host, ..self })
     }
 
-    /// Returns true if the registry serves only this computer and its containers.
-    pub fn is_private(&self) -> bool {
-        !self.has_confluents_defaults && self.host.is_none() && self.text("listeners").is_none()
+    /// Returns the settings that decide who can reach the registry.
+    pub fn socket(&self) -> SocketSettings {
+        let is_private = !self.has_confluents_defaults
+            && self.host.is_none()
+            && self.text("listeners").is_none();
+        SocketSettings {
+            private: is_private.then_some(USE_HOST_FLAG),
+            adds_loopback: self.host.is_some(),
+            ..SocketSettings::default()
+        }
     }
 
     /// False if these are the settings of something else, such as a broker.

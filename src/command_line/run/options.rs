@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use ottla_config::keys;
+use ottla_config::private::container_listeners;
 use ottla_config::seed::has_schemas;
+use ottla_system::sys::os;
 
 use crate::command_line::overrides::refuse_cancelled_flags;
 use crate::command_line::{AddedListeners, CommandError, key_and_value};
@@ -124,6 +126,11 @@ impl Options {
         ];
         let has_registry = self.schema_registry || self.seed_folder().is_some_and(has_schemas);
         all.extend(has_registry.then(|| (REGISTRY, address(REGISTRY_PORT))));
+        // Addresses that the user has chosen stay as they are.
+        if port != 0 && self.given(LISTENERS).is_none() {
+            let names = container_listeners(has_registry && self.given(REGISTRY).is_none());
+            all.push((keys::OTTLA_CONTAINER_LISTENERS.name, names));
+        }
         all.retain(|(key, _)| self.given(key).is_none());
         all.extend(self.overrides.iter().map(|(key, value)| (key.as_str(), value.clone())));
         all
@@ -205,6 +212,18 @@ impl Options {
     pub fn chosen_ports(&self) -> impl Iterator<Item = u16> {
         let all = ports(self.given(LISTENERS).unwrap_or_default());
         all.chain(self.listeners.docker_port).filter(|port| *port != 0)
+    }
+
+    /// Returns the sentence that says how a client in a container reaches the broker, after a space. It is
+    /// empty if the user has chosen the listeners.
+    pub fn advice_for_containers(&self) -> String {
+        let port = match (self.listeners.docker_port, self.port.unwrap_or(KAFKA_PORT)) {
+            (Some(port @ 1..), _) => port,
+            _ if self.given(LISTENERS).is_some() => return String::new(),
+            (_, port @ 1..) if os::can_find_routes() => port,
+            _ => return " A client in a container needs --docker-port.".to_owned(),
+        };
+        format!(" A client in a container needs host.docker.internal:{port}.")
     }
 
     /// Returns true if the overrides give the broker a listener with TLS or SASL.

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from checks.platforms.computers import addresses, computer, conditions, file_systems, first_use, java_library, neighbours, programs, syncs, wsl
+from checks.platforms.computers import addresses, computer, conditions, doors, file_systems, first_use, java_library, neighbours, programs, restarts, syncs, wsl
 from rig import add_option, libraries, network, software
 from rig.steps import run_steps, select_names, total
 
@@ -32,7 +32,7 @@ def chosen_steps(arguments: argparse.Namespace) -> dict[str, Callable]:
     others = addresses.STEPS + neighbours.STEPS + syncs.STEPS + wsl.STEPS
     if not arguments.quick:
         computers |= {condition.__name__: [condition] for condition in conditions.ALL}
-        others += file_systems.STEPS + java_library.STEPS
+        others += doors.STEPS + restarts.STEPS + file_systems.STEPS + java_library.STEPS
     steps = {f"first_use_with_{name}": partial(first_use.run, its_conditions) for name, its_conditions in computers.items()}
     steps |= {step.__name__: step for step in others}
     return {name: steps[name] for name in select_names(list(steps), arguments.step)}
@@ -44,6 +44,8 @@ def run(arguments: argparse.Namespace) -> tuple[int, ...]:
     # A computer cannot download anything.
     if any(step in file_systems.STEPS for step in steps.values()):
         programs.shared_folder()
+    if any(step in restarts.STEPS for step in steps.values()):
+        restarts.PRODUCERS()
     if any(step in java_library.STEPS for step in steps.values()):
         libraries.java_class_path()
 

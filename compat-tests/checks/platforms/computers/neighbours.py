@@ -90,9 +90,9 @@ def ipv6_tells_containers_from_neighbours_too(computer: Computer) -> None:
 
 def the_user_can_open_the_broker(computer: Computer) -> None:
     neighbour = add_neighbour()
-    with computer.serving(f"{WITH_ALL} --host 0.0.0.0") as broker:
+    with computer.serving(f"ottla --schema-registry --docker-port {DOCKER} --host 0.0.0.0") as broker:
         expect("without authentication to PLAINTEXT .*remove --host", broker.output())
-        same(served(computer, neighbour, LAPTOP), [KAFKA, SASL_SSL, REGISTRY])
+        same(served(computer, neighbour, LAPTOP), [KAFKA, REGISTRY])
         expect_advertised(computer, LAPTOP, bootstrap=LAPTOP, prefix=neighbour)
         expect_advertised(computer, "localhost", bootstrap="127.0.0.1")
         expect("book", computer.run(f"echo book | {neighbour} ottla produce orders -b {LAPTOP}:9092; ottla consume orders --stop-at-end"))

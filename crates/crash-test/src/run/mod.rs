@@ -330,7 +330,8 @@ impl<'s> Run<'s> {
         let partition = self.unread_partition().map(ToString::to_string).unwrap_or_default();
         if self.watch.apis.is_empty() {
             format!(
-                "The service never connected to {servers}. To put this address into the environment variable that it reads, use --env NAME. If its address is fixed, use --port."
+                "The service never connected to {servers}. To put this address into the environment variable that it reads, use --env NAME. If its address is fixed, use --port.{}",
+                self.control.broker.advice_for_containers
             )
         } else if self.watch.apis.contains("ShareFetch") {
             "The service uses a share group, and a crash test can judge only consumers with offsets.".to_owned()

@@ -31,6 +31,7 @@ use ottla_broker::log_limit::LogLimit;
 use ottla_broker::members::MemberStatus;
 use ottla_config::RuntimeConfig;
 use ottla_groups::MemberChange;
+use ottla_network::RefusedPeer;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::info;
@@ -80,6 +81,12 @@ impl Hints {
     /// Reports that an HTTP port has closed the connection of a client with another protocol.
     pub fn explain_http_port(&self, mistake: HttpPortMistake) {
         self.add(mistake.hint());
+    }
+
+    /// Reports that a private listener has refused another host. The listener has logged that already.
+    pub(crate) fn explain_refused_peer(&self, peer: RefusedPeer) {
+        self.recorder.add_hint(Finding::new("other-host", None, peer.to_string()));
+        self.recorder.make_room();
     }
 
     /// Reports that a member has come or gone.

@@ -98,9 +98,13 @@ impl Server {
         let thread = Runtimes::start("registry", 1)?;
         let runtime = thread.first();
         let _inside = runtime.enter();
+        let observer = match &service.access {
+            Access::Broker(broker, _) => Some(Arc::clone(&broker.parts.observer) as _),
+            Access::Standalone(_) => None,
+        };
         for (listener, tls) in ports {
             listener.listen().map_err(io::Error::other)?;
-            let listener = listener.into_acceptor()?;
+            let listener = listener.into_acceptor()?.with_observer(Option::clone(&observer));
             runtime.spawn(Arc::clone(&service).accept(listener, tls));
         }
         Ok(Self { service, thread })
