@@ -1,9 +1,12 @@
 //! What `ottla produce` refuses to guess, and what it leaves alone when its input is wrong.
 
+use std::io::Write as _;
+use std::process::Stdio;
+
 use serde_json::{Value, json};
 
 use crate::schemas::{AVRO, Registry, ZOE};
-use crate::tools::{Tools, finish};
+use crate::tools::{Tools, finish, until};
 
 #[test]
 fn a_copy_does_not_go_back_into_its_source() {
@@ -160,4 +163,73 @@ fn files_take_the_place_of_pipes() {
     run("consume t -e --output missing/out").fails(1, "missing/out: ");
     assert!(tools.run("produce t --array", r#"[{"key":1,"value":2}]"#).err.contains("--json"));
     assert!(tools.run("produce t", "\x1f\0\n\x08").err.contains("--file writes a file whole"));
+}
+
+#[test]
+fn an_odd_line_does_not_end_a_stream() {
+    let tools = Tools::start(&[]);
+    let mut producer = tools.command("produce logs").stdin(Stdio::piped()).spawn().unwrap();
+    let mut log = producer.stdin.take().unwrap();
+    log.write_all(b"started\n").unwrap();
+    until(&|| tools.run("consume logs -e", "").out == "started\n");
+    let odd = "{\n  \"a\": 1\n}\n10%\r100%\r\n</order>\n\0\x08\n[{\"a\":1}]\n";
+    log.write_all(odd.as_bytes()).unwrap();
+    drop(log);
+    assert!(producer.wait().unwrap().success());
+    assert_eq!(tools.out("consume logs -e"), format!("started\n{}", odd.replace("\r\n", "\n")));
+}
+
+#[test]
+fn ordinary_text_needs_no_option() {
+    let (tools, file) = (Tools::start(&[]), tempfile::NamedTempFile::new().unwrap());
+    let run = |line: &str, input: &[u8]| {
+        std::fs::write(&file, input).unwrap();
+        finish(tools.command(&format!("produce {line} --input")).arg(file.path()), "")
+    };
+    for (line, input, note, values) in [
+        ("a", &b"\na\r\n\r\n \n\n"[..], "Skipped 4 empty lines.", "a|"),
+        ("b --lines", b"a\n\n", "Created topic b.\n", "a||"),
+        ("c --key k", b"\n", "Created topic c.\n", "|"),
+        (
+            "d",
+            b"{\"key\":\"k\",\"value\":\"v\"}\n",
+            "add --json",
+            "{\"key\":\"k\",\"value\":\"v\"}|",
+        ),
+        ("e", b"{\"broken\":\n", "Created topic e.\n", "{\"broken\":|"),
+    ] {
+        let done = run(line, input);
+        assert!(done.code == Some(0) && done.err.contains(note), "{done:?}");
+        assert_eq!(tools.out(&format!("consume {} -e -f %s|", &line[..1])), values);
+    }
+    run("latin", b"name;city\r\nZo\xeb;K\xf6ln\r\n").ok();
+    assert_eq!(
+        tools.command("consume latin -e").output().unwrap().stdout,
+        b"name;city\nZo\xeb;K\xf6ln\n"
+    );
+    for flags in ["", "--json", "--array", "--lines"] {
+        run(&format!("packed {flags}"), b"\x1f\x8b\x08\0\0\n").fails(1, "gzip");
+    }
+}
+
+#[test]
+fn a_file_is_checked_to_its_end_before_the_first_write() {
+    let tools = Tools::start(&[]);
+    tools.out("topics create t --config max.message.bytes=1000");
+    let lines = |last: &str| format!("{}{last}\n", "k:v\n".repeat(300_000));
+    for (flags, input, reason) in [
+        ("-K :", lines("v"), "Line 300001: the key separator"),
+        ("", format!("a\nb\n{}\n", "x".repeat(2000)), "Line 3: "),
+        ("", format!("a\nb\n{}\n", "x".repeat(2_000_000)), "Line 3: "),
+        ("", "{\n}\n{\n}\n{\n".into(), "Document 3: "),
+    ] {
+        let done = tools.run(&format!("produce t {flags}"), &input);
+        done.fails(1, reason);
+        done.fails(1, "Nothing was written.");
+    }
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("small"), "a").unwrap();
+    std::fs::write(directory.path().join("large"), vec![0; 2_000_000]).unwrap();
+    finish(tools.command("produce t --file small large").current_dir(&directory), "").fails(1, "large: ");
+    assert_eq!(tools.out("consume t -e"), "");
 }

@@ -29,18 +29,15 @@ fn other_formats_are_not_cut_into_lines() {
         refuses(&tools.run("produce t -K :", &format!("{line}\n")), "another separator");
     }
     for (flags, input, way_out) in [
-        ("", "{\n  \"a\": 1\n}\n", "--documents"),
-        ("", "{\"a\": {\"b\": 1}\n}\n", "--documents"),
-        ("", "{}\n{}\n[1,\n2]\n", "--array"),
-        ("-K =", "k={\n\"a=b\": 1}\n", "--documents"),
+        ("-K =", "k={\n\"a=b\": 1}\n", "--json"),
         ("", "<?xml version=\"1.0\"?>\n<order/>\n", "--file"),
         ("", "\n\x04Oslo", "--file"),
         ("", "\0\x01\n", "--file"),
         ("", "[{\"a\":1}]\n", "--array"),
         ("", "[ {\"a\":1} ]\n", "--array"),
-        ("", "{}\n{\"a\": {}\n}\n", "--documents"),
         ("", "<order><id>1</id>\n</order>\n", "--file"),
-        ("", "{\"key\":\"k\",\"value\":\"v\"}\n", "--json"),
+        ("", "{\"key\":\"k\",\"value\":{}}\n", "--json"),
+        ("", "partition,offset,time,key,value,headers\n0,0,,,v,\n", "JSON lines"),
     ] {
         refuses(&tools.run(&format!("produce t {flags}"), input), way_out);
         let mut command = tools.command(&format!("produce t {flags}"));

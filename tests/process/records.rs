@@ -24,14 +24,15 @@ fn written(tools: &Tools, topic: &str, flags: &str, input: &str) -> (String, Str
 #[test]
 fn a_document_is_cut_into_lines_only_on_request() {
     let tools = Tools::start(&[]);
-    for input in [PRETTY, "\u{feff}[\r\n1\r\n]", "[ {\n} ]", "{\n"] {
-        tools.run("produce t", input).fails(1, "--documents");
+    for input in ["\u{feff}[\r\n1\r\n]", "[ {\n} ]"] {
+        tools.run("produce t", input).fails(1, "--array");
     }
     tools.run("produce t --json", PRETTY).fails(1, "leave out --json");
-    tools.run("produce t", "{}\n{\"a\":\n[1,\n").fails(1, "Line 2: it is only a part");
     assert_eq!(tools.out("topics list").trim(), "");
     assert_eq!(written(&tools, "a", "--lines", "{\n}"), (String::new(), "{|}|".into()));
     assert_eq!(written(&tools, "c", "", "[INFO] a\n[]\n{a\n").0, "");
+    let (notes, values) = written(&tools, "d", "", &format!("{PRETTY}\n{{}}\n"));
+    assert!(notes.contains("each document is one record") && values == format!("{PRETTY}|{{}}|"));
 }
 
 #[test]
@@ -48,7 +49,7 @@ fn cr_ends_lines_only_on_request_and_in_kafkas_tool() {
     assert_eq!(written(&tools, "b", "", "a\rb\nc\rd").1, "a\rb|c\rd|");
     assert_eq!(written(&tools, "c", "", "\x08\r\x10").1, "\x08\r\x10|");
     assert_eq!(written(&tools, "e", "", "a\rb").1, "a\rb|");
-    tools.run("produce d -X max.request.size=200", &"a\r".repeat(200)).fails(1, "line 1");
+    tools.run("produce d --lines -X max.request.size=200", &"a\r".repeat(200)).fails(1, "line 1");
 }
 
 #[test]

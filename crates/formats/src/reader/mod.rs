@@ -5,11 +5,12 @@
 //!        └─> container (Avro) ───────────────────────┘
 //! ```
 //!
-//! The user names the [`Layout`]. Only what a file says about itself is detected: a byte-order mark, or
-//! the start of an Avro container. Input arrives in pieces, and only one unfinished item is kept.
+//! The user names the [`Layout`], or it follows from the [`InputFormat`]. The reader itself notices only
+//! what a file says about itself: a byte-order mark, gzip, or an Avro container. Input arrives in pieces, and only one unfinished item is kept.
 
 mod checks;
 mod container;
+mod detection;
 mod documents;
 mod fast_path;
 mod fields;
@@ -32,6 +33,10 @@ use ottla_schemas::Schema;
 pub use self::checks::{LIKELY_SECONDS, check_partition};
 use self::container::{Container, MAGIC};
 pub use self::container::{MAX_HEADER_BYTES as MAX_CONTAINER_HEADER_BYTES, container_schema};
+pub use self::detection::{
+    CSV_EXPORT, FirstValue, InputFormat, MAX_DETECTED_BYTES, is_csv_export, is_empty_line,
+    is_unfinished_json,
+};
 use self::documents::DocumentSplitter;
 pub(crate) use self::documents::indented;
 pub use self::documents::without_blanks;
@@ -42,6 +47,7 @@ use self::utf16::Utf16;
 pub use self::web_ui::{OrderCheck, REVERSED};
 
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
+const GZIP_MAGIC: &[u8] = b"\x1f\x8b\x08";
 
 /// What a text consists of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -179,10 +185,15 @@ impl Reader {
     pub fn push<E: From<ReadError>>(&mut self, piece: &[u8], take: Take<'_, E>) -> Result<(), E> {
         let Some(mut start) = self.start.take() else { return self.split(piece, take) };
         start.extend_from_slice(piece);
-        let marks = [MAGIC, UTF8_MARK, b"\xff\xfe", b"\xfe\xff"];
+        let marks = [MAGIC, GZIP_MAGIC, UTF8_MARK, b"\xff\xfe", b"\xfe\xff"];
         if marks.iter().any(|mark| mark.len() > start.len() && mark.starts_with(&start)) {
             self.start = Some(start);
             return Ok(());
+        }
+        if start.starts_with(GZIP_MAGIC) {
+            let reason =
+                "the input is compressed with gzip. Unpack it first, as with `gunzip -c FILE`";
+            return Err(Place::of_line(1).error(reason).into());
         }
         if start.starts_with(MAGIC) {
             self.splitter = Splitter::Container(Container::new(self.counts(), self.max_len));

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::produce::{Delivery, MAX_BYTES, Schemas, choices, doubts, flush, plan, producer};
-use super::upload_format::{Format, suggest};
+use super::upload_format::{Format, is_value, suggest};
 use super::{Refusal, Source, parsed};
 
 const MAX_FILE_RECORDS: usize = 1_000_000;
@@ -217,12 +217,14 @@ impl Upload<'_, '_> {
             (Format::Avro, false) => Err("the file is no Avro container".into()),
             (_, true) => Err("the file is an Avro container".into()),
             (Format::Records | Format::Decoded, _) => self.write(text, place),
-            _ if str::from_utf8(text).is_err() => {
-                Err("the text is neither UTF-8 nor UTF-16".into())
+            (Format::Documents | Format::Array, _) if str::from_utf8(text).is_err() => {
+                Err("the JSON is neither UTF-8 nor UTF-16".into())
             }
             (Format::Documents, _) => self.write(&without_blanks(text), place),
-            _ if text.trim_ascii().is_empty() => Ok(()),
-            _ => self.write(text, place),
+            _ => match is_value(text, place) {
+                Ok(true) => self.write(text, place),
+                skipped => skipped.map(drop),
+            },
         };
         written.map_err(|reason| place.error(reason))
     }

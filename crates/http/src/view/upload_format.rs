@@ -1,10 +1,10 @@
 //! What an uploaded file can consist of, and what the page suggests for one. `[P]`
 
-use ottla_formats::reader::{Item, JsonRecord, Layout, ReadError, Reader, container_schema};
+use ottla_formats::reader::{
+    CSV_EXPORT, FirstValue, InputFormat, Item, JsonRecord, Layout, Place, Reader, is_csv_export,
+    is_empty_line,
+};
 use serde::{Deserialize, Serialize};
-
-/// The start of a file that is searched for signs of binary data, or of an array.
-const SNIFFED_BYTES: usize = 100_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -35,33 +35,30 @@ fn first_items(data: &[u8], layout: Layout) -> Vec<Vec<u8>> {
 
 /// The format that the page shows as chosen, beside the first record that it gives.
 pub fn suggest(name: &str, data: &[u8]) -> Format {
-    if container_schema(data).is_some() {
-        return Format::Avro;
-    }
-    let items = first_items(data, Layout::RecordDocuments);
-    if items.first().is_some_and(|text| JsonRecord::is_likely(text)) {
-        let mut records = items.iter().flat_map(|text| JsonRecord::parse(text, 1));
-        return if records.any(|it| it.has_json_value) { Format::Decoded } else { Format::Records };
-    }
-    let start = &data[..data.len().min(SNIFFED_BYTES)];
-    let lines = first_items(start, Layout::Lines);
-    // Text in another encoding is refused as lines, and does not become one value unnoticed.
-    let is_binary = |line: &[u8]| {
-        line.contains(&0)
-            || line.iter().any(|byte| *byte < b'\t')
-                && str::from_utf8(line).is_err_and(|it| it.error_len().is_some())
+    let values = match InputFormat::of(data, true).unwrap_or(InputFormat::Lines) {
+        InputFormat::Avro => return Format::Avro,
+        InputFormat::Binary | InputFormat::Xml | InputFormat::CrLines => return Format::Whole,
+        // The check of the lines then says what is wrong with such a file.
+        InputFormat::Gzip | InputFormat::CsvExport => return Format::Lines,
+        InputFormat::Array | InputFormat::ArrayLine => Format::Array,
+        InputFormat::Documents => Format::Documents,
+        InputFormat::Lines if name.to_ascii_lowercase().ends_with(".json") => Format::Documents,
+        InputFormat::Lines => Format::Lines,
     };
-    if lines.iter().any(|line| is_binary(line)) {
-        return Format::Whole;
+    let items = first_items(data, Layout::RecordDocuments);
+    if items.first().is_none_or(|text| FirstValue::of(text) == FirstValue::Plain) {
+        return values;
     }
-    let documents = first_items(data, Layout::Documents);
-    let mut array = Reader::new(Layout::Array, usize::MAX);
-    match &documents[..] {
-        [] | [_] if array.push::<ReadError>(start, &mut |_| Ok(())).is_ok() => Format::Array,
-        [first, ..] if first.contains(&b'\n') => Format::Documents,
-        _ if name.to_ascii_lowercase().ends_with(".json") => Format::Documents,
-        _ => Format::Lines,
+    let mut records = items.iter().flat_map(|text| JsonRecord::parse(text, 1));
+    if records.any(|it| it.has_json_value) { Format::Decoded } else { Format::Records }
+}
+
+/// Returns false for a line that is skipped. It fails for one that shows that the file has no values.
+pub fn is_value(line: &[u8], place: Place) -> Result<bool, String> {
+    if place.line == 1 && is_csv_export(line) {
+        return Err(CSV_EXPORT.into());
     }
+    Ok(!is_empty_line(line))
 }
 
 #[cfg(test)]
@@ -79,7 +76,7 @@ mod tests {
             ("8=FIX\x019=1\n", Format::Lines),
             ("[1234] started\n", Format::Lines),
             ("[1]\n[2]\n", Format::Lines),
-            ("[]", Format::Array),
+            ("[{}]", Format::Array),
             ("[\n{},\n{", Format::Array),
             ("{\n}", Format::Documents),
             ("a\n\0", Format::Whole),

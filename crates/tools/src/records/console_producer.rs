@@ -152,6 +152,7 @@ impl Tool for Options {
             max_len: settings.max_request_size.saturating_mul(expansion),
             origin: Origin::StandardInput,
             layout: Layout::RawLines,
+            detection: None,
             on_refusal: if self.sync { OnRefusal::Stop } else { OnRefusal::Report },
             pacer: None,
             sender: &mut LineSender { format, schemas, seeks_registry },

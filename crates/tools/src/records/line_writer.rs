@@ -9,13 +9,16 @@ use std::time::Duration;
 use ottla_client::producer::{Producer, too_large};
 use ottla_client::{ClientError, Waker};
 use ottla_formats::escape::visible;
-use ottla_formats::reader::{Item, Layout, Place, ReadError, Reader, Unit};
+use ottla_formats::reader::{
+    InputFormat, Item, Layout, MAX_DETECTED_BYTES, Place, ReadError, Reader, Unit,
+};
 use ottla_protocol::ErrorCode;
 use ottla_schemas::Schema;
 use ottla_system::sys::os::terminal;
 use ottla_system::sys::thread::{Priority, spawn};
 use ottla_types::Timestamp;
 
+use super::input::Detection;
 use super::pacer::Pacer;
 use crate::progress::Progress;
 use crate::{Console, Failure, Spelling, end_if_signalled, stop_on_signals};
@@ -30,7 +33,10 @@ const INPUT_WAIT: Duration = Duration::from_millis(100);
 /// So much of a pipe, of so much time, is held back for [`ItemSender::preview`] if it has whole records.
 const RECORDS_PREVIEW: (usize, Duration) = (16 << 20, Duration::from_millis(500));
 /// The format of plain values shows at their start, so they wait less.
-const VALUES_PREVIEW: (usize, Duration) = (1 << 20, Duration::from_millis(50));
+const VALUES_PREVIEW: (usize, Duration) = (MAX_DETECTED_BYTES, Duration::from_millis(50));
+
+const LARGE_FILE: &str = "the file is too large for max.request.size. Add -X max.request.size=N, and \
+    raise the topic's max.message.bytes";
 
 /// What follows if a record is too large or invalid.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -123,6 +129,8 @@ pub struct LineInput<'i> {
     pub max_len: usize,
     pub origin: Origin<'i>,
     pub layout: Layout,
+    /// If this is set, the start of the input decides the layout.
+    pub detection: Option<Detection>,
     pub on_refusal: OnRefusal,
     /// Without it, records are sent as fast as they are read.
     pub pacer: Option<Pacer>,
@@ -196,7 +204,7 @@ struct LineWriter<'i, 'w, 'c> {
 impl LineWriter<'_, '_, '_> {
     fn run(&mut self) -> Result<usize, Failure> {
         let read = match self.input.origin {
-            Origin::Files(paths) => paths.iter().try_for_each(|path| self.read_file(path)),
+            Origin::Files(paths) => self.read_files(paths),
             Origin::Input(file) => self.read_input(Some(file.try_clone()?)),
             Origin::StandardInput => self.read_input(terminal::input_file()?),
             Origin::EmptyLine => {
@@ -218,14 +226,22 @@ impl LineWriter<'_, '_, '_> {
         }
     }
 
+    fn read_files(&mut self, paths: &[PathBuf]) -> Result<(), Failure> {
+        // Only the size is checked first, because reading a named pipe would lose its contents.
+        let max_len = self.input.max_len as u64;
+        if let Some(path) = paths.iter().find(|path| path.metadata().is_ok_and(|it| it.len() >= max_len)) {
+            let path = path.display();
+            return Err(Failure::Message(format!("{path}: {LARGE_FILE}. Nothing was written.")));
+        }
+        paths.iter().try_for_each(|path| self.read_file(path))
+    }
+
     fn read_file(&mut self, path: &PathBuf) -> Result<(), Failure> {
         let mut bytes = Vec::new();
         let place = Place { unit: Unit::File, number: self.last.number + 1, line: 1 };
         let limit = self.input.max_len as u64;
         let reason = match File::open(path).and_then(|it| it.take(limit).read_to_end(&mut bytes)) {
-            Ok(len) if len == self.input.max_len => "the file is too large for max.request.size. \
-                Add -X max.request.size=N, and raise the topic's max.message.bytes"
-                .into(),
+            Ok(len) if len == self.input.max_len => LARGE_FILE.into(),
             Ok(_) => {
                 return self.write(
                     Item { place, text: Ok(&bytes), schema: None },
@@ -242,18 +258,19 @@ impl LineWriter<'_, '_, '_> {
         let (client, layout) = (self.producer.client(), self.input.layout);
         let (max_bytes, time) = if layout.has_records() { RECORDS_PREVIEW } else { VALUES_PREVIEW };
         let deadline = client.clock().monotonic() + time;
-        // Nothing could be written before the first line has ended anyway.
-        let mut awaits_line = layout == Layout::Lines && !start.contains(&b'\n');
+        // Nothing could be written before the format is known anyway.
+        let is_open = |start: &[u8]| InputFormat::of(start, false).is_none();
+        let mut awaits_format = self.input.detection.is_some() && is_open(start);
         while start.len() < max_bytes && !client.is_stopping() {
             let left = deadline.saturating_sub(client.clock().monotonic());
-            if left.is_zero() && !awaits_line {
+            if left.is_zero() && !awaits_format {
                 break;
             }
-            match chunks.recv_timeout(if awaits_line { INPUT_WAIT } else { left.min(INPUT_WAIT) }) {
+            match chunks.recv_timeout(if awaits_format { INPUT_WAIT } else { left.min(INPUT_WAIT) })
+            {
                 Ok(chunk) => {
-                    let chunk = chunk?;
-                    awaits_line &= !chunk.contains(&b'\n');
-                    start.extend(chunk);
+                    start.extend(chunk?);
+                    awaits_format = awaits_format && is_open(start);
                 }
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return Ok(true),
@@ -266,16 +283,32 @@ impl LineWriter<'_, '_, '_> {
         Reader::new(self.input.layout, self.input.max_len)
     }
 
+    /// Decides the layout from the start of the input, unless an option has named it.
+    fn detect(&mut self, start: &[u8], has_ended: bool) -> Result<(), Failure> {
+        let Some(detection) = self.input.detection else { return Ok(()) };
+        // Only a request to stop leaves the format open, and then nothing is written.
+        let format = InputFormat::of(start, has_ended).unwrap_or(InputFormat::Lines);
+        let (layout, note) = detection
+            .layout(format)
+            .map_err(|reason| Failure::Message(format!("{reason}. Nothing was written.")))?;
+        note.iter().for_each(|note| self.console.note(note));
+        self.input.layout = layout;
+        Ok(())
+    }
+
     fn read_input(&mut self, mut file: Option<File>) -> Result<(), Failure> {
         let is_file = file.as_ref().is_some_and(|it| it.metadata().is_ok_and(|it| it.is_file()));
-        let mut previewer = self.input.sender.wants_preview().then(|| self.reader());
+        let mut needs_preview = self.input.sender.wants_preview();
         if let Some(file) = &mut file
             && is_file
-            && let Some(reader) = previewer.take()
+            && std::mem::take(&mut needs_preview)
         {
-            let position = file.stream_position()?;
+            let (position, mut start) = (file.stream_position()?, Vec::new());
+            (&*file).take(MAX_DETECTED_BYTES as u64).read_to_end(&mut start)?;
+            self.detect(&start, start.len() < MAX_DETECTED_BYTES)?;
+            file.seek(SeekFrom::Start(position))?;
             let mut all = BufReader::with_capacity(READ_CHUNK_BYTES, &*file);
-            let preview = Preview { input: &mut all, reader, is_whole: true };
+            let preview = Preview { input: &mut all, reader: self.reader(), is_whole: true };
             self.input.sender.preview(&mut self.producer, preview, self.console)?;
             file.seek(SeekFrom::Start(position))?;
         }
@@ -289,9 +322,12 @@ impl LineWriter<'_, '_, '_> {
             match chunk {
                 Ok(chunk) => {
                     let mut chunk = chunk?;
-                    if let Some(reader) = previewer.take() {
+                    if std::mem::take(&mut needs_preview) {
                         let is_whole = self.gather(&mut chunk, &chunks)?;
-                        let preview = Preview { input: &mut &chunk[..], reader, is_whole };
+                        self.detect(&chunk, is_whole)?;
+                        reader = self.reader();
+                        let preview =
+                            Preview { input: &mut &chunk[..], reader: self.reader(), is_whole };
                         self.input.sender.preview(&mut self.producer, preview, self.console)?;
                     }
                     reader.push(&chunk, &mut |item| self.write(item, now))?;

@@ -18,7 +18,7 @@ use ottla_system::sys::os::terminal::END_OF_INPUT;
 
 use super::allowed::Allow;
 use super::copy_source::Destination;
-use super::line_doubts::LineDoubts;
+use super::input::{InputRules, skipped_note};
 use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Origin, write_lines};
 use super::pacer::Pacer;
 use super::record_sender::{RecordSender, SenderProgress, failure_of_topic};
@@ -163,11 +163,15 @@ impl Tool for Options {
             max_len,
             origin,
             layout: options.layout(),
+            detection: sender.input.detection,
             on_refusal: OnRefusal::FailAtEnd,
             pacer: self.rate,
             sender: &mut sender,
         };
         let count = write_lines(producer, input, console)?;
+        if let Some(note) = skipped_note(options, sender.input.skipped_lines, sender.has_encoders) {
+            console.note(&note);
+        }
         if io::stderr().is_terminal() {
             let plural = if count == 1 { "" } else { "s" };
             console.note(&format!("Wrote {count} record{plural} to {topic}."));
@@ -319,6 +323,7 @@ impl Options {
         if !is_missing {
             producer.use_known_leaders();
         }
+        let input = InputRules::new(options, encoders.iter().any(|it| it.part() == Part::Value));
         let replaces_ids = copier.is_some();
         let asked = WriteOptions { expects_registry, replaces_ids, ..self.write_options(encoders) };
         let mut plan = WritePlan::new(&mut producer, topic, !is_missing, subjects, asked)
@@ -338,7 +343,7 @@ impl Options {
             topic,
             has_encoders,
             plan,
-            line_doubts: LineDoubts { has_schema: has_encoders, is_in_xml: false },
+            input,
             copier,
             destination: Some(Destination { cluster, topic, registry, names_registry, allowed }),
             order: OrderCheck::default(),

@@ -21,9 +21,8 @@ use serde::de::IgnoredAny;
 
 use super::allowed::{Allow, with_way_out};
 use super::copy_source::Destination;
-use super::line_doubts::{Line, LineDoubts, doubt_about_document};
+use super::input::{InputRules, record_of_line};
 use super::line_writer::{ItemSender, Preview, sentence};
-use super::lines::cut;
 use super::produce::RecordOptions;
 use crate::{Console, Failure};
 
@@ -45,7 +44,7 @@ pub struct RecordSender<'s> {
     pub copier: Option<Copier>,
     /// Until it is checked.
     pub destination: Option<Destination<'s>>,
-    pub line_doubts: LineDoubts,
+    pub input: InputRules,
     pub order: OrderCheck,
     pub progress: SenderProgress,
 }
@@ -66,8 +65,6 @@ pub struct SenderProgress {
 struct Step<'s> {
     text: &'s [u8],
     place: Place,
-    /// The input has ended within this item.
-    is_unterminated: bool,
     checks: bool,
     writes: bool,
 }
@@ -153,16 +150,24 @@ impl ItemSender for RecordSender<'_> {
             // The producer reports such a record, and the rest of a stream is still written.
             self.plan.allow(Problem::TooLarge);
         }
-        let mut check = |Item { place, text, schema }: Item<'_>, is_unterminated| {
+        let mut check = |Item { place, text, schema }: Item<'_>| {
             if producer.client().is_stopping() {
                 return Err(Stop::from(ClientError::Stopped));
             }
             if let Some(schema) = schema {
                 self.check_container(producer, schema).map_err(|reason| place.error(reason))?;
             }
-            // An item that is too long is reported later, and never sent.
-            let Ok(text) = text else { return Ok(()) };
-            let step = Step { text, place, is_unterminated, checks: true, writes: false };
+            let text = match text {
+                Ok(text) => text,
+                Err(len) if is_whole => {
+                    let limit = producer.settings().max_request_size;
+                    let reason = format!("it has {len} bytes, which is too many for max.request.size={limit}");
+                    return Err(place.error(reason).into());
+                }
+                // In a stream, it is reported later, and never sent.
+                Err(_) => return Ok(()),
+            };
+            let step = Step { text, place, checks: true, writes: false };
             self.take(producer, step, console)?;
             self.progress.checked_items += 1;
             Ok(())
@@ -170,10 +175,10 @@ impl ItemSender for RecordSender<'_> {
         let check_all = || {
             while let piece @ [_, ..] = input.fill_buf()? {
                 let len = piece.len();
-                reader.push(piece, &mut |item| check(item, false))?;
+                reader.push(piece, &mut check)?;
                 input.consume(len);
             }
-            if is_whole { reader.finish(&mut |item| check(item, true)) } else { Ok(()) }
+            if is_whole { reader.finish(&mut check) } else { Ok(()) }
         };
         let checked = check_all();
         if let Some(sample) = self.progress.sample.take() {
@@ -233,7 +238,7 @@ impl ItemSender for RecordSender<'_> {
     ) -> Result<(), Failure> {
         let checks = self.progress.checked_items == 0;
         self.progress.checked_items = self.progress.checked_items.saturating_sub(1);
-        let step = Step { text, place, is_unterminated: false, checks, writes: true };
+        let step = Step { text, place, checks, writes: true };
         self.take(producer, step, console).map_err(|stop| match stop {
             Stop::Refused(refusal) => refusal.into(),
             Stop::Failed(failure) => failure,
@@ -287,15 +292,25 @@ impl<'s> RecordSender<'s> {
                 of_value(file.as_bytes())
             }
             _ if options.json => return self.take_json(producer, step, console),
-            Unit::Line => match self.of_line(step)? {
-                Some(record) => record,
-                None => return Ok(()),
-            },
+            Unit::Line => {
+                let record = record_of_line(options, text, self.has_encoders);
+                if step.checks
+                    && !matches!(record, Ok(None))
+                    && let Some(doubt) = self.input.doubt(options, text, place.unit)
+                {
+                    return Err(step.refuse()(doubt));
+                }
+                let Some(record) = record.map_err(step.refuse())? else {
+                    self.input.skipped_lines += usize::from(step.writes);
+                    return Ok(());
+                };
+                record
+            }
             Unit::Document | Unit::ArrayItem => {
                 if step.checks
-                    && let Some(doubt) = doubt_about_document(text, place.number)
+                    && let Some(doubt) = self.input.doubt(options, text, place.unit)
                 {
-                    let verdict = Allow::OddValues.require(&options.allow, &|| doubt.to_owned());
+                    let verdict = Allow::OddValues.require(&options.allow, &|| doubt.clone());
                     verdict.map_err(step.refuse())?;
                 }
                 of_value(text)
@@ -347,33 +362,6 @@ impl<'s> RecordSender<'s> {
             return Err(place.error(CONTAINER_CHOICES).into());
         }
         Ok(of_value(json))
-    }
-
-    /// `None` if the line is to be skipped.
-    fn of_line<'t>(&mut self, step: Step<'t>) -> Result<Option<NewRecord<'t>>, Stop> {
-        let (options, Step { text, place, is_unterminated, .. }) = (self.options, step);
-        let separator = options.key_separator.as_deref();
-        let parts = separator.and_then(|separator| cut(text, separator.as_bytes()));
-        if step.checks && !options.lines && !options.cr_lines {
-            let value = parts.map_or(text, |(_, value)| value);
-            let line = Line { text, value, number: place.number, is_unterminated };
-            self.line_doubts.check(&line).map_err(step.refuse())?;
-        }
-        let is_blank = text.trim_ascii().is_empty();
-        // With a separator such as a tab, a line of blanks can be a record.
-        match (separator, parts) {
-            _ if options.tombstone => {
-                let record = NewRecord { key: Some(text), ..NewRecord::default() };
-                Ok((options.key.is_some() || !is_blank).then_some(record))
-            }
-            _ if is_blank && self.has_encoders => Ok(None),
-            (None, _) => Ok(Some(of_value(text))),
-            (_, Some((key, value))) => Ok(Some(NewRecord { key: Some(key), ..of_value(value) })),
-            _ if is_blank => Ok(None),
-            (Some(separator), None) => {
-                Err(place.error(format!("the key separator {separator:?} is missing")).into())
-            }
-        }
     }
 
     fn take_record<'r>(
@@ -434,6 +422,9 @@ impl<'s> RecordSender<'s> {
     }
 
     fn report_choices(&mut self, console: &mut Console<'_>) {
+        if let Some(note) = self.input.note.take() {
+            console.note(note);
+        }
         for choice in self.plan.take_choices() {
             console.note(&visible(&choice.to_string()));
         }
