@@ -35,7 +35,7 @@ def rights_on_records(address, admin, bob):
         post(address, "create-acl", admin, principal="User:bob", host="*", permission="ALLOW", operation=operation, resource="TOPIC", pattern="LITERAL", name=topic)
         post(address, "create-topic", admin, name=topic)
         wait("the topic", lambda topic=topic: post(address, "produce", admin, name=topic, value="v")[0] == 200)
-    fields = {"partition": 0, "start": 0, "end": 1, "offset": 0, "from": "oldest", "records": '{"value": 1}'}
+    fields = {"partition": 0, "start": 0, "end": 1, "ranges": "0:0:1", "offset": 0, "from": "oldest", "records": '{"value": 1}'}
     for route, source, target, status in [("resend", "readable", "writable", 200), ("resend", "readable", "readable", 403), ("resend", "writable", "writable", 403),
                                           ("count", "readable", "", 200), ("count", "writable", "", 403), ("records", "writable", "", 403),
                                           ("record", "writable", "", 403), ("produce", "", "readable", 403), ("upload", "", "readable", 403),
@@ -100,7 +100,7 @@ class RecordTasks:
             same([field, self.found("cities", field=field)], [field, 400])
         self.page.go("topics/cities?field=city!=Oslo,total=5", "cannot follow here. Join conditions")
         for route, field, status in [("count", "city!=Oslo", 200), ("count", "city!=Oslo,total=5", 400), ("resend", "city!=Oslo,total=5", 400)]:
-            same(post(self.page.address, route, topic="cities", name="cities", partition=0, start=0, end=3, field=field)[0], status)
+            same(post(self.page.address, route, topic="cities", name="cities", partition=0, start=0, end=3, ranges="0:0:3", field=field)[0], status)
         texts = ["/a?b=1&c=2", "CN=a,O=b", "a b=c", "x or y=1", "'quoted'", "[1]"]
         self.tasks.write("notes", [{"value": json.dumps({"note": text})} for text in texts])
         for offset, text in enumerate(texts):
@@ -178,7 +178,7 @@ class RecordTasks:
         self.click("Resend all")
         page.fill(name="keyed")
         page.confirm("1,500 records will be written to keyed")
-        page.see("Wrote 997 of 1,500 records to keyed. Failed: offset 500–501, 700 (", "It stopped before offset 1000 of partition 0.")
+        page.see("Wrote 997 of 1,500 records to keyed. Failed: offset 500–501, 700 of partition 0 (", "It stopped before offset 1000 of partition 0.")
         self.look("refused")
         same(len(self.tasks.read("keyed")), 997)
         page.go("topics/keyed")

@@ -10,6 +10,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             ("produce", "Write lines, JSON or files to a topic"),
             ("consume", "Print the records of topics"),
+            ("copy", "Copy records to another topic or cluster"),
             ("topics", "List, create, describe, alter, empty and delete topics"),
             ("groups", "List groups, show their lag, and reset their offsets"),
             ("schemas", "List, show, register, check and delete schemas"),

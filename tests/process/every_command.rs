@@ -27,6 +27,7 @@ const ARGUMENTS: &[(&str, &str)] = &[
     ("console-producer", "--topic t"),
     ("produce", "t"),
     ("consume", "t"),
+    ("copy", "t u"),
     ("export", "folder"),
     ("apply", "seed"),
     ("acls", "--list"),

@@ -230,6 +230,7 @@ fn a_file_is_checked_to_its_end_before_the_first_write() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("small"), "a").unwrap();
     std::fs::write(directory.path().join("large"), vec![0; 2_000_000]).unwrap();
-    finish(tools.command("produce t --file small large").current_dir(&directory), "").fails(1, "large: ");
+    finish(tools.command("produce t --file small large").current_dir(&directory), "")
+        .fails(1, "large: ");
     assert_eq!(tools.out("consume t -e"), "");
 }

@@ -18,6 +18,7 @@ mod client_settings;
 mod cluster;
 mod console_schemas;
 mod consume;
+mod copy;
 #[cfg(unix)]
 mod crash_test;
 mod data_directory;

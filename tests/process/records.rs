@@ -49,7 +49,7 @@ fn cr_ends_lines_only_on_request_and_in_kafkas_tool() {
     assert_eq!(written(&tools, "b", "", "a\rb\nc\rd").1, "a\rb|c\rd|");
     assert_eq!(written(&tools, "c", "", "\x08\r\x10").1, "\x08\r\x10|");
     assert_eq!(written(&tools, "e", "", "a\rb").1, "a\rb|");
-    tools.run("produce d --lines -X max.request.size=200", &"a\r".repeat(200)).fails(1, "line 1");
+    tools.run("produce d --lines -X max.request.size=200", &"a\r".repeat(200)).fails(1, "Line 1");
 }
 
 #[test]
@@ -151,8 +151,8 @@ fn each_document_is_a_record() {
     assert_eq!(written(&tools, "b", "--documents --json", "{\n\"value\": \"v\"}").1, "v|");
     tools.run("produce c --documents", "{}\n{\n").fails(1, "Document 2: it is not JSON");
     let large = format!("[{:300}] 2", 1);
-    tools.run("produce c --documents -X max.request.size=200", &large).fails(1, "document 1");
-    assert_eq!(tools.out("consume c -e"), "2\n");
+    tools.run("produce c --documents -X max.request.size=200", &large).fails(1, "Document 1");
+    assert_eq!(tools.out("topics list"), "a\nb\n");
 }
 
 #[test]

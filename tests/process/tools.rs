@@ -134,8 +134,7 @@ fn json_lines_make_an_exact_round_trip() {
         .ok();
     assert_eq!(tools.out("consume t -e --json"), lines);
     tools.out("topics create one --config retention.ms=-1");
-    tools.run("produce one --json", &lines).fails(1, "Line 1: the topic has no partition 2");
-    tools.run("produce one --json --repartition", &lines).ok();
+    tools.run("produce one --json", &lines).ok();
     assert_eq!(tools.out("consume one -e --json").lines().count(), 4);
 }
 
@@ -215,7 +214,7 @@ fn compacted_offsets_are_not_records() {
 fn the_end_is_where_it_was_at_the_start() {
     let tools = Tools::with_topic();
     // More than a pipe holds, so that the consumer waits for this test.
-    tools.run("produce t -p 0", &format!("{:1000}\n", "").repeat(2000)).ok();
+    tools.run("produce t -p 0", &format!("{:1000}\n", "x").repeat(2000)).ok();
     let mut command = tools.command("consume t -e -g g -X max.partition.fetch.bytes=100000");
     let mut consumer = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(consumer.stdout.take().unwrap()).lines();
@@ -247,8 +246,8 @@ fn errors_name_their_cause() {
     tools.out("topics --create --topic t --config max.message.bytes=200");
     tools.run("produce t -K :", "k:a\nb\nk:c\n").fails(1, "Line 2: the key separator");
     tools.run("produce t --json", "{\"value\":\"d\"}\n\n{}\n").fails(1, "Line 3: missing field");
-    tools.run("produce t", &format!("e\n{:300}\nf\n", "")).fails(1, "line 2");
-    assert_eq!(tools.out("consume t -e"), "a\nd\ne\nf\n");
+    tools.run("produce t", &format!("e\n{:300}\nf\n", "x")).fails(1, "Line 2");
+    assert_eq!(tools.out("consume t -e"), "");
     let seconds = tools.run("produce t --json", r#"{"value": "", "timestamp": 1700000000}"#);
     seconds.fails(1, "Line 1: the timestamp is in 1970");
     tools.run(r#"produce t -X acks="all""#, "").fails(1, r#"Invalid value "all""#);

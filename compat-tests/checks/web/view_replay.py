@@ -1,4 +1,4 @@
-"""Replays records with the web UI in Chromium: the dead letters of a Spring application, and by filters, which must have only one reading.
+"""Replays records with `ottla copy`, and with the web UI in Chromium: the dead letters of a Spring application, and by filters, which must have only one reading.
 
 `--pictures DIRECTORY` saves screenshots."""
 
@@ -13,7 +13,7 @@ from checks.web import view_overview
 from checks.web.view_overview import Visit
 from rig import software
 from rig.browser import Browser
-from rig.steps import run_steps, select_steps, until
+from rig.steps import expect, run_steps, select_steps, until
 from rig.terminal import LocalBroker, local_broker
 from rig.values import same
 from rig.view_records import post
@@ -54,6 +54,14 @@ def dead_letters_return_to_their_topic_and_partition(visit: Visit) -> None:
         same(count(visit.broker, f"{origin} -p 2"), 2 * letters)
 
 
+def copy_returns_dead_letters_to_their_partitions(visit: Visit) -> None:
+    """The application has ended, so nothing that is replayed fails again."""
+    for source, origin, letters in [("failed --header kafka_dlt-original-topic=orders", "orders", ORDERS), ("parcels-dlt", "parcels", 1)]:
+        before = [count(visit.broker, f"{origin} -p {partition}") for partition in range(3)]
+        expect(f"Copied {letters} record.* original partition", visit.broker.run(f"copy {source} {origin}").stdout)
+        same([count(visit.broker, f"{origin} -p {partition}") for partition in range(3)], [before[0], before[1], before[2] + letters])
+
+
 def several_origins_are_named_and_none_is_proposed(visit: Visit) -> None:
     warning = f"several topics: orders ({ORDERS}), payments (1)."
     open_replay(visit, "failed")
@@ -79,7 +87,7 @@ def a_replay_sends_only_what_a_filter_surely_means(visit: Visit) -> None:
             ("city!='Oslo' and coupon", [1]), ("coupon and city!=Oslo", [1]), ("city!='Trinidad and Tobago'", [0, 1, 2]), ("city='Lima' or coupon", [0, 1, 2]),
             ("city=Trinidad and Tobago", []), ("city=Lima or coupon", []), ("city!=Oslo and", [])]:
         for kind in "field", "header":
-            fields = {kind: text, "topic": "sales", "from": "oldest", "name": "copies", "partition": 0, "start": 0, "end": len(values)}
+            fields = {kind: text, "topic": "sales", "from": "oldest", "name": "copies", "partition": 0, "ranges": f"0:0:{len(values)}"}
             status, page = post(visit.address, "records", **fields)
             same([text, [one["offset"] for one in page["records"]] if page else status], [text, offsets or 400])
             before = count(visit.broker, "copies")
@@ -98,7 +106,8 @@ def columns_are_offered_for_values_that_the_list_cuts(visit: Visit) -> None:
     visit.expect("dialog .check", ["text", "city"])
 
 
-STEPS = [dead_letters_return_to_their_topic_and_partition, several_origins_are_named_and_none_is_proposed, one_dead_letter_returns_to_its_partition,
+STEPS = [dead_letters_return_to_their_topic_and_partition, copy_returns_dead_letters_to_their_partitions,
+         several_origins_are_named_and_none_is_proposed, one_dead_letter_returns_to_its_partition,
          a_replay_sends_only_what_a_filter_surely_means, columns_are_offered_for_values_that_the_list_cuts]
 
 

@@ -8,5 +8,7 @@
 //! | To do this | use |
 //! |---|---|
 //! | write records to a topic | [`write`] |
+//! | copy records from one topic to another | [`copy`] |
 
+pub mod copy;
 pub mod write;

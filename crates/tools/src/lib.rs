@@ -3,8 +3,8 @@
 //!
 //! Options, output and exit codes are Kafka's; `compat-tests/checks/commands/tools.py` compares
 //! them with the Java tools. Each tool has a parser for its options and a function that does the
-//! work. This module has what they share. `ottla produce`, `consume`, `schemas` and `export` are
-//! Ottla's own. So are the verbs of `ottla topics` and `ottla groups`, which call the same functions
+//! work. This module has what they share. `ottla produce`, `consume`, `copy`, `schemas` and
+//! `export` are Ottla's own. So are the verbs of `ottla topics` and `ottla groups`, which call the same functions
 //! as Kafka's tools; see `everyday`.
 
 mod apply;
@@ -99,6 +99,7 @@ const TOOLS: &[Entry] = &[
 const NATIVE_TOOLS: &[Entry] = &[
     entry::<apply::Options>("apply"),
     entry::<records::consume::Options>("consume"),
+    entry::<records::copy::Options>("copy"),
     entry::<export::Options>("export"),
     entry::<records::produce::Options>("produce"),
     entry::<schemas::command::Options>("schemas")

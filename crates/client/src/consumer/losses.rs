@@ -68,7 +68,7 @@ impl Loss {
 /// The cleaner removes a record only if a newer one with the same key lies below the last stable offset.
 /// So whenever a response lacks offsets, the reader must go on to the last stable offset of that response.
 /// This ends once the reader is in the newest part of the log, which the cleaner has not touched.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct CatchUp {
     needed_end: i64,
     extensions: u32,

@@ -9,8 +9,8 @@ use ottla_records::record::Record;
 use ottla_types::TopicPartition;
 use serde::{Deserialize, Serialize};
 
-use super::resend::{Step, copy_of, scan};
 use super::row::RowMaker;
+use super::scan::{Step, copy_of, scan};
 use super::{Refusal, Source, parsed};
 
 /// A part ends with the record that reaches this size.

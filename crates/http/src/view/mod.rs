@@ -28,6 +28,7 @@ mod records;
 mod resend;
 mod resets;
 mod row;
+mod scan;
 mod schemas;
 mod settings;
 mod tiers;
@@ -319,7 +320,7 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         // GET /api/record topic partition offset [columns] [key-as] [value-as] [schema] [key-schema]: Returns one record.
         "record" => json(&records::whole(source, query)?),
         // GET /api/count topic partition start end [topic-id] [since] [text] [key] [header] [field] [key-as] [value-as] [schema] [key-schema]: Counts the committed records that match. The response's `next` is the offset at which counting stopped.
-        "count" => json(&resend::count(source, query)?),
+        "count" => json(&scan::count(source, query)?),
         // GET /api/export topic partition start end format [first] [columns] [key-format] [value-format]: Returns the next part of an export as `text`. `format` is `jsonl` or `csv`. It selects records with the parameters of `/api/count`.
         "export" => json(&export::part(source, query)?),
         // GET /api/sample [subject] [version] [message] [schema]: Returns an example value for a subject or schema file.

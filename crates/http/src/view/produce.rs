@@ -6,7 +6,7 @@ use hyper::StatusCode;
 use ottla_client::ClientError;
 use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
 use ottla_formats::reader::JsonRecord;
-use ottla_formats::schemas::{Encoder, Part};
+use ottla_formats::schemas::{Encoder, Part, RegistryClient};
 use ottla_operations::write::{
     Buffers, InputRecord, SearchLimit, SourceTopic, WriteError, WriteOptions, WritePlan,
     content_size,
@@ -212,6 +212,15 @@ pub fn plan<'s>(
     topic: &str,
     options: WriteOptions<'s>,
 ) -> Result<WritePlan<'s>, Refusal> {
+    let (options, registry) = as_user(source, options);
+    Ok(WritePlan::new(producer, topic, true, registry, options)?)
+}
+
+/// Returns the options and the registry with which a plan has the user's rights.
+pub fn as_user<'s>(
+    source: &Source<'s>,
+    options: WriteOptions<'s>,
+) -> (WriteOptions<'s>, Option<RegistryClient<'s>>) {
     let (parts, user) = (&source.broker.parts, source.user.clone());
     let may_read = move |name: &str| {
         parts.allows(
@@ -224,8 +233,7 @@ pub fn plan<'s>(
     };
     let options =
         WriteOptions { may_read: Some(Box::new(may_read)), expects_registry: true, ..options };
-    let registry = source.registry_within(REGISTRY_TIMEOUT).ok();
-    Ok(WritePlan::new(producer, topic, true, registry, options)?)
+    (options, source.registry_within(REGISTRY_TIMEOUT).ok())
 }
 
 /// Returns the topic that records are copied from. The user must be allowed to read it.
@@ -310,16 +318,20 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
 
 /// The caller checks the user's right to write. Unless it `writes`, the producer only serves a plan.
 pub fn producer(source: &Source<'_>, topic: &str, writes: bool) -> Result<Producer<i64>, Refusal> {
-    let settings = ProducerSettings {
+    let settings = ProducerSettings { is_idempotent: writes, ..producer_settings() };
+    Ok(Producer::new(source.client.fork(), topic, settings)?)
+}
+
+/// Returns the settings with which the page writes.
+pub fn producer_settings() -> ProducerSettings {
+    ProducerSettings {
         // Whatever the page can read; the topic has its own limit.
         max_request_size: BATCH,
-        is_idempotent: writes,
         request_timeout: TIMEOUT,
         delivery_timeout: TIMEOUT,
         max_block: TIMEOUT,
         ..ProducerSettings::default()
-    };
-    Ok(Producer::new(source.client.fork(), topic, settings)?)
+    }
 }
 
 /// What became of records that were tagged with their offsets or lines.

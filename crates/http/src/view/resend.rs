@@ -1,217 +1,148 @@
-//! Counts the records that pass a filter, or writes them to a topic, a step for each request.
+//! Resend all: the operation `copy` with the current time, a step for each request.
 //!
 //! The page names the end of each partition before the first step, so a replay into the same topic
 //! ends. The broker keeps nothing between steps, and the page stops by not asking for the next.
 
-use ottla_client::ClientError;
-use ottla_client::producer::NewRecord;
-use ottla_operations::write::{InputRecord, OwnPartitions, WriteError, WriteOptions};
-use ottla_records::batch::batches;
+use ottla_client::consumer::FetchSettings;
+use ottla_formats::placement::CopyPlacement;
+use ottla_operations::copy::{
+    CopyError, CopyOptions, CopyOutcome, CopyPlan, CopySource, CopyTarget, Observer, Ranges,
+    RecordPlace, StepLimit, committed_part,
+};
+use ottla_operations::write::{Choice, WriteOptions};
 use ottla_records::record::Record;
 use ottla_security::acl::Operation;
-use ottla_types::{TopicPartition, uuid_text};
-use serde::{Deserialize, Serialize};
+use ottla_types::{Sort as _, TopicPartition};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::changes::is_internal;
-use super::origins::OriginCounts;
-use super::produce::{doubts, flush, plan, producer, source_topic};
-use super::records::{PATIENCE, Reader, each_record};
+use super::produce::{as_user, producer_settings};
+use super::records::{PATIENCE, Reader};
 use super::row::RowMaker;
-use super::topics::{Ends, offsets};
-use super::transactions::Status;
+use super::scan::seen_topic;
 use super::{Refusal, Source, StatusCode, parsed};
 
 /// A step that writes ends after so many records or bytes, so that a stop takes effect soon.
-const STEP_RECORDS: usize = 1000;
+const STEP_RECORDS: u64 = 1000;
 const STEP_BYTES: usize = 1 << 20;
+/// A step that only checks is longer, so that it compares more records of each key.
+const CHECKED_BYTES: usize = 8 << 20;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
-struct Range {
+struct Form {
+    /// This is the target.
+    name: String,
     topic: String,
     /// The offsets belong to the topic with this id.
     topic_id: Option<String>,
-    partition: i32,
-    start: i64,
-    end: i64,
-    /// Moves the start to the first record from this time on.
-    since: Option<i64>,
-}
-
-#[derive(Deserialize)]
-struct Form {
-    name: String,
-    /// The key decides the partition.
-    #[serde(default)]
-    repartition: bool,
-    /// Dead letters of this topic return to their partitions, whatever `repartition` says.
-    #[serde(default)]
-    original: bool,
+    /// These are written as `PARTITION:START:END,…`.
+    ranges: String,
     /// Nothing is written.
     #[serde(default)]
     check: bool,
 }
 
-#[derive(Default, Serialize)]
-pub struct Step {
-    count: usize,
-    /// Records that match, but are left out because their transaction is not committed.
-    uncommitted: usize,
-    /// Where the next step starts.
-    next: i64,
-    /// Why a record that names a schema was filtered only by its bytes.
-    undecoded: Option<String>,
-    origins: OriginCounts,
-    /// How the filter for fields was understood.
-    condition: Option<String>,
+impl Observer for RowMaker<'_, '_> {
+    fn accepts(&mut self, _: &TopicPartition, record: &Record<'_>) -> bool {
+        self.matches(record)
+    }
 }
 
-pub fn count(source: &mut Source<'_>, fields: &str) -> Result<Step, Refusal> {
-    let mut origins = OriginCounts::default();
-    let step = scan(source, fields, &mut |record, _| {
-        origins.add(record);
-        Ok(true)
-    })?;
-    Ok(Step { origins, ..step })
-}
-
-/// Returns the parts of a stored record that a copy keeps.
-pub fn copy_of<'r>(record: &Record<'r>) -> NewRecord<'r> {
-    NewRecord { key: record.key, value: record.value, headers: record.headers.iter().collect() }
-}
-
+/// Copies the first matching records of the ranges, and returns the ranges that are left.
 pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let form: Form = parsed(fields)?;
-    let range: Range = parsed(fields)?;
     if is_internal(source, &form.name) {
         return Err(Refusal::new(StatusCode::FORBIDDEN, "Internal topics cannot be changed."));
     }
     source.topic(Operation::Write, &form.name)?;
-    let own_partitions = match (form.original, form.repartition) {
-        (true, _) => OwnPartitions::Automatic,
-        (false, true) => OwnPartitions::Ignored,
-        (false, false) => OwnPartitions::Kept,
+    let partitions =
+        seen_topic(source, &form.topic, form.topic_id.as_deref())?.partitions.len() as i32;
+    let invalid = || Refusal::new(StatusCode::BAD_REQUEST, "The ranges are invalid.");
+    let ranges = parse_ranges(&form.ranges, partitions).ok_or_else(invalid)?;
+    let mut client = source.client.fork();
+    let ranges = committed_part(&mut client, &form.topic, &ranges)?;
+    let bytes = if form.check { CHECKED_BYTES } else { STEP_BYTES };
+    // Each step fetches all partitions again, and uses only the start of that.
+    let partition_max_bytes = (bytes / ranges.len().max(1)) as i32;
+    let settings = FetchSettings { partition_max_bytes, ..FetchSettings::default() };
+    let (topic, catch_ups) = (form.topic.clone(), Default::default());
+    let from = CopySource { client, topic, partitions, ranges, catch_ups, settings };
+    let write =
+        WriteOptions { uses_current_time: true, collects_refusals: true, ..Default::default() };
+    let (write, registry) = as_user(source, write);
+    let to = CopyTarget {
+        client: source.client.fork(),
+        topic: form.name.clone(),
+        exists: true,
+        settings: producer_settings(),
+        allows_larger_batches: false,
+        registry,
     };
-    let options = WriteOptions {
-        own_partitions,
-        source: Some(source_topic(source, &range.topic)?),
-        replaces_ids: true,
-        uses_current_time: true,
-        collects_refusals: true,
-        ..WriteOptions::default()
+    let options = CopyOptions {
+        write,
+        registries: None,
+        is_dry_run: form.check,
+        allows_same_topic: true,
+        max_records: (!form.check).then_some(STEP_RECORDS),
+        step: Some(StepLimit { bytes, time: PATIENCE }),
     };
-    let mut producer = producer(source, &form.name, !form.check)?;
-    let mut plan = plan(source, &mut producer, &form.name, options)?;
-    plan.decide(&mut producer, true)?;
-    let mut count = 0;
-    let mut bytes = 0;
-    let mut after_sent = None;
-    let step = scan(source, fields, &mut |record, _| {
-        let copy = InputRecord::copied(copy_of(record), range.partition, record.timestamp);
-        let done = match form.check {
-            true => plan.check(&mut producer, &copy),
-            false => plan.send(&mut producer, &copy, record.offset.0),
-        };
-        done.map_err(|error| match error {
-            WriteError::Client(error) => error,
-            refusal => {
-                ClientError::refused(ottla_protocol::ErrorCode::InvalidRecord, refusal.to_string())
-            }
-        })?;
-        after_sent = Some(record.offset.0 + 1);
-        count += 1;
-        bytes += record.body_len;
-        Ok(count < STEP_RECORDS && bytes < STEP_BYTES)
-    });
-    if form.check {
-        return Ok(json!({ "next": step?.next, "doubts": doubts(&mut plan) }));
-    }
-    let mut response = json!(flush(producer)?);
-    response["next"] = match step {
-        Ok(step) => step.next.into(),
-        // What was written must be counted. The next step meets the error again.
-        Err(refusal) => after_sent.ok_or(refusal)?.into(),
-    };
-    Ok(response)
+    let (filter, query) = (parsed(fields)?, parsed(fields)?);
+    let rows = &mut Reader::new(source, &form.topic, &filter, &query, 0)?.rows;
+    respond(CopyPlan::new(from, to, options, rows)?.run(rows))
 }
 
-/// The offset to read first, and the one before which to stop.
-fn bounds(
-    source: &mut Source<'_>,
-    name: &TopicPartition,
-    range: &Range,
-) -> Result<(i64, i64), Refusal> {
-    let ends = Ends::of(source, [name.clone()].into_iter())?;
-    let offline = || Refusal::not_found(format!("{name} is offline, or does not exist."));
-    let (mut start, end) = ends.start(name).zip(ends.end(name)).ok_or_else(offline)?;
-    if let Some(time) = range.since {
-        let found = offsets(source, std::slice::from_ref(name), time.max(0))?;
-        start = found.get(name).copied().unwrap_or(end);
-    }
-    Ok((start.max(range.start), end.min(range.end)))
+fn parse_ranges(text: &str, partitions: i32) -> Option<Ranges> {
+    let range = |text: &str| {
+        let (partition, offsets) = text.split_once(':')?;
+        let (start, end) = offsets.split_once(':')?;
+        let partition = partition.parse().ok().filter(|it| (0..partitions).contains(it))?;
+        Some((partition, start.parse().ok()?..end.parse().ok()?))
+    };
+    text.split(',').map(range).collect()
 }
 
-/// Passes the matching records of one fetch to `take`, which returns whether it has room for more.
-pub fn scan(
-    source: &mut Source<'_>,
-    fields: &str,
-    take: &mut dyn FnMut(&Record<'_>, &mut RowMaker<'_, '_>) -> Result<bool, ClientError>,
-) -> Result<Step, Refusal> {
-    let range: Range = parsed(fields)?;
-    let filter = parsed(fields)?;
-    let query = parsed(fields)?;
-    let id = source.topic(Operation::Read, &range.topic)?.id;
-    if range.topic_id.as_ref().is_some_and(|it| *it != uuid_text(id)) {
-        let reason = format!("{} was deleted and created again meanwhile.", range.topic);
-        return Err(Refusal::new(StatusCode::CONFLICT, reason));
-    }
-    let name = TopicPartition::new(range.topic.as_str(), range.partition);
-    let (start, end) = bounds(source, &name, &range)?;
-    let mut reader = Reader::new(source, &range.topic, &filter, &query, 0)?;
-    if start >= end {
-        return Ok(Step { next: range.end, ..Step::default() });
-    }
-    let (fetched, statuses) = reader.fetch(&name, start)?;
-    let deadline = reader.now() + PATIENCE;
-    let mut step = Step { next: start, ..Step::default() };
-    let mut goes_on = true;
-    for batch in batches(&fetched.bytes).map_while(Result::ok) {
-        let header = batch.header();
-        let is_committed =
-            statuses.get(&header.base_offset.0).is_none_or(|it| *it == Status::Committed);
-        let mut visit = |record: &Record<'_>| {
-            if goes_on && (start..end).contains(&record.offset.0) {
-                match reader.rows.matches(record) {
-                    true if is_committed => {
-                        goes_on =
-                            take(record, &mut reader.rows).map_err(|error| error.to_string())?;
-                        step.count += 1;
-                    }
-                    true => step.uncommitted += 1,
-                    false => {}
-                }
-                step.next = record.offset.0 + 1;
-                goes_on &= reader.now() < deadline;
+/// What was written must be counted, so an error after the first record is a part of the response.
+fn respond(mut outcome: CopyOutcome) -> Result<Value, Refusal> {
+    let reason = match outcome.error.take().map(Refusal::from) {
+        Some(refusal) if outcome.sent == 0 => return Err(refusal),
+        refusal => refusal.map(|it| it.reason),
+    };
+    let placement = match outcome.placement {
+        _ if outcome.choices.contains(&Choice::OriginalPartitions) => None,
+        Some(CopyPlacement::Keep) => Some("Each keeps its partition.".to_owned()),
+        Some(CopyPlacement::Hashed(hash)) => {
+            Some(format!("Keys are placed by {}'s hash.", hash.client()))
+        }
+        None => None,
+    };
+    let choices = Vec::from_iter(outcome.choices.iter().map(ToString::to_string).chain(placement));
+    let doubts = Vec::from_iter(outcome.refusals.into_iter().map(|it| it.reason));
+    let rest = Vec::from_iter(outcome.rest.iter().map(|(partition, offsets)| {
+        json!({ "partition": partition, "start": offsets.start, "end": offsets.end })
+    }));
+    outcome.failed.order_by(Ord::cmp);
+    let failed = Vec::from_iter(outcome.failed.iter().map(|it| [it.partition.into(), it.offset]));
+    Ok(json!({
+        "count": outcome.copied, "rest": rest, "choices": choices, "doubts": doubts,
+        "refused": failed, "reason": reason,
+    }))
+}
+
+impl From<CopyError> for Refusal {
+    fn from(error: CopyError) -> Self {
+        match error {
+            CopyError::Source(error) | CopyError::Target(error) => error.into(),
+            CopyError::Refused(place, refusal) => {
+                let place = place.map_or_else(String::new, |RecordPlace { partition, offset }| {
+                    format!(" at offset {offset} of partition {partition}")
+                });
+                let reason = format!("Cannot send the record{place}: {}.", refusal.reason);
+                Self::new(StatusCode::BAD_REQUEST, reason)
             }
-            Ok(())
-        };
-        if !header.attributes.is_control() {
-            // A copy would give damaged records a valid checksum.
-            let checked = batch.check_crc().map_err(|error| error.to_string());
-            checked.and_then(|()| each_record(&batch, &mut visit)).map_err(|error| {
-                let reason = format!("At offset {} of {name}: {error}.", header.base_offset);
-                Refusal::new(StatusCode::BAD_GATEWAY, reason)
-            })?;
-        }
-        if goes_on {
-            step.next = header.next_offset().0.clamp(start, end);
-        }
-        if !goes_on || step.next >= end {
-            break;
+            // The other errors concern a second registry, options or signals, which the page does not have.
+            _ => Self::new(StatusCode::SERVICE_UNAVAILABLE, "The copy was interrupted."),
         }
     }
-    step.condition = reader.rows.filter.condition();
-    step.undecoded = reader.rows.undecoded;
-    Ok(step)
 }

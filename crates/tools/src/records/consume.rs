@@ -150,7 +150,7 @@ pub struct Options {
 }
 
 /// A number, or a value of `auto.offset.reset`.
-fn offset(text: &str) -> Result<String, &'static str> {
+pub fn offset(text: &str) -> Result<String, &'static str> {
     match (text, text.parse::<i64>()) {
         ("start" | "beginning" | "earliest", _) => Ok("earliest".into()),
         ("end" | "latest", _) => Ok("latest".into()),

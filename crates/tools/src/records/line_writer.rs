@@ -99,6 +99,8 @@ pub trait ItemSender {
 pub struct Preview<'p> {
     pub input: &'p mut dyn BufRead,
     pub reader: Reader,
+    /// The reader keeps at most this many bytes of an item.
+    pub max_len: usize,
     /// This is false if more input follows, so that the last item may be incomplete.
     pub is_whole: bool,
 }
@@ -189,6 +191,19 @@ fn explained(error: &ClientError, spelling: Spelling) -> String {
     }
 }
 
+/// Returns the error for an item with `len` bytes, of which the reader keeps at most `max_len`.
+pub fn too_long(len: usize, max_len: usize, producer: &Producer<usize>) -> ClientError {
+    let limit = producer.settings().max_request_size;
+    if max_len == limit {
+        return too_large(len, limit);
+    }
+    let text = format!(
+        "Its JSON has {len} bytes, and max.request.size={limit} allows at most {max_len} bytes of \
+         JSON for one record."
+    );
+    ClientError::refused(ErrorCode::MessageTooLarge, text)
+}
+
 /// Produces the lines of the standard input. Each record is tagged with the number of its line.
 struct LineWriter<'i, 'w, 'c> {
     producer: Producer<usize>,
@@ -229,7 +244,9 @@ impl LineWriter<'_, '_, '_> {
     fn read_files(&mut self, paths: &[PathBuf]) -> Result<(), Failure> {
         // Only the size is checked first, because reading a named pipe would lose its contents.
         let max_len = self.input.max_len as u64;
-        if let Some(path) = paths.iter().find(|path| path.metadata().is_ok_and(|it| it.len() >= max_len)) {
+        if let Some(path) =
+            paths.iter().find(|path| path.metadata().is_ok_and(|it| it.len() >= max_len))
+        {
             let path = path.display();
             return Err(Failure::Message(format!("{path}: {LARGE_FILE}. Nothing was written.")));
         }
@@ -298,6 +315,7 @@ impl LineWriter<'_, '_, '_> {
 
     fn read_input(&mut self, mut file: Option<File>) -> Result<(), Failure> {
         let is_file = file.as_ref().is_some_and(|it| it.metadata().is_ok_and(|it| it.is_file()));
+        let max_len = self.input.max_len;
         let mut needs_preview = self.input.sender.wants_preview();
         if let Some(file) = &mut file
             && is_file
@@ -308,7 +326,8 @@ impl LineWriter<'_, '_, '_> {
             self.detect(&start, start.len() < MAX_DETECTED_BYTES)?;
             file.seek(SeekFrom::Start(position))?;
             let mut all = BufReader::with_capacity(READ_CHUNK_BYTES, &*file);
-            let preview = Preview { input: &mut all, reader: self.reader(), is_whole: true };
+            let preview =
+                Preview { input: &mut all, reader: self.reader(), max_len, is_whole: true };
             self.input.sender.preview(&mut self.producer, preview, self.console)?;
             file.seek(SeekFrom::Start(position))?;
         }
@@ -326,8 +345,12 @@ impl LineWriter<'_, '_, '_> {
                         let is_whole = self.gather(&mut chunk, &chunks)?;
                         self.detect(&chunk, is_whole)?;
                         reader = self.reader();
-                        let preview =
-                            Preview { input: &mut &chunk[..], reader: self.reader(), is_whole };
+                        let preview = Preview {
+                            input: &mut &chunk[..],
+                            reader: self.reader(),
+                            max_len,
+                            is_whole,
+                        };
                         self.input.sender.preview(&mut self.producer, preview, self.console)?;
                     }
                     reader.push(&chunk, &mut |item| self.write(item, now))?;
@@ -372,7 +395,10 @@ impl LineWriter<'_, '_, '_> {
         }
         let text = match text {
             Ok(text) => text,
-            Err(len) => return self.report(&[place.number], self.too_long(len)),
+            Err(len) => {
+                return self
+                    .report(&[place.number], too_long(len, self.input.max_len, &self.producer));
+            }
         };
         self.input.sender.send(&mut self.producer, text, place, now, self.console)?;
         if self.input.on_refusal == OnRefusal::Stop {
@@ -397,19 +423,6 @@ impl LineWriter<'_, '_, '_> {
             self.report_outcomes()?;
             self.progress.show(format_args!("{} records written", self.delivered));
         }
-    }
-
-    /// Returns the error for an item with `len` bytes, which the reader has not kept.
-    fn too_long(&self, len: usize) -> ClientError {
-        let (max_len, limit) = (self.input.max_len, self.producer.settings().max_request_size);
-        if max_len == limit {
-            return too_large(len, limit);
-        }
-        let text = format!(
-            "Its JSON has {len} bytes, and max.request.size={limit} allows at most {max_len} bytes of \
-             JSON for one record."
-        );
-        ClientError::refused(ErrorCode::MessageTooLarge, text)
     }
 
     fn report_outcomes(&mut self) -> Result<(), Failure> {

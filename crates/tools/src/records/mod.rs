@@ -7,6 +7,7 @@ pub mod console_producer;
 pub mod console_schemas;
 pub mod console_share_consumer;
 pub mod consume;
+pub mod copy;
 mod copy_source;
 mod decoding;
 pub mod deserializer;

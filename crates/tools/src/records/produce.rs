@@ -360,7 +360,7 @@ fn unreadable(path: &Path, error: &io::Error) -> Failure {
 }
 
 /// Returns the partitioner that librdkafka's setting names, or else the one of Java's settings.
-fn partitioner(config: &ClientConfig, of_java: Partitioner) -> Result<Partitioner, Failure> {
+pub fn partitioner(config: &ClientConfig, of_java: Partitioner) -> Result<Partitioner, Failure> {
     match config.text("partitioner").map(Partitioner::named) {
         // Unlike the default, a choice is not compared with the keys of the topic.
         None if of_java == Partitioner::Default && config.text("partitioner.class").is_some() => {

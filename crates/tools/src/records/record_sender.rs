@@ -22,7 +22,7 @@ use serde::de::IgnoredAny;
 use super::allowed::{Allow, with_way_out};
 use super::copy_source::Destination;
 use super::input::{InputRules, record_of_line};
-use super::line_writer::{ItemSender, Preview, sentence};
+use super::line_writer::{ItemSender, Preview, sentence, too_long};
 use super::produce::RecordOptions;
 use crate::{Console, Failure};
 
@@ -143,7 +143,7 @@ impl ItemSender for RecordSender<'_> {
     fn preview(
         &mut self,
         producer: &mut Producer<usize>,
-        Preview { input, mut reader, is_whole }: Preview<'_>,
+        Preview { input, mut reader, max_len, is_whole }: Preview<'_>,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
         if !is_whole {
@@ -160,9 +160,8 @@ impl ItemSender for RecordSender<'_> {
             let text = match text {
                 Ok(text) => text,
                 Err(len) if is_whole => {
-                    let limit = producer.settings().max_request_size;
-                    let reason = format!("it has {len} bytes, which is too many for max.request.size={limit}");
-                    return Err(place.error(reason).into());
+                    let reason = too_long(len, max_len, producer).to_string();
+                    return Err(place.error(reason.trim_end_matches('.')).into());
                 }
                 // In a stream, it is reported later, and never sent.
                 Err(_) => return Ok(()),

@@ -12,6 +12,7 @@ use ottla_protocol::messages::metadata_response::MetadataResponse;
 
 use crate::client_config::ClientConfig;
 use crate::client_config::property::Source;
+use crate::target::named::belongs_to_file;
 use crate::target::{
     Arguments, CONFIG_VARIABLE, DEFAULT_SERVERS, SERVERS_SETTING, SERVERS_VARIABLE, Service,
     have_common_server,
@@ -106,10 +107,35 @@ impl ClusterOptions {
 
     /// Returns the command's target as client settings.
     pub fn properties(&self) -> Result<Properties, Failure> {
+        self.properties_of(None)
+    }
+
+    /// Does the same for one end of a copy. If it names its cluster, the options that choose one are
+    /// meant for the other end.
+    pub fn properties_of(&self, cluster: Option<&str>) -> Result<Properties, Failure> {
+        let mut arguments = self.arguments();
+        if let Some(name) = cluster {
+            let Arguments { mut settings, map_address, .. } = arguments;
+            settings.retain(|it| !is_for_one_cluster(it));
+            arguments = Arguments {
+                cluster: Some(name.into()),
+                settings,
+                map_address,
+                ..Arguments::default()
+            };
+        }
         let mut all = Properties::new();
         set(&mut all, "request.timeout.ms", Some(REQUEST_TIMEOUT_MS));
-        all.extend(self.arguments().properties()?);
+        all.extend(arguments.properties()?);
         Ok(all)
+    }
+
+    /// Returns true if an option names a cluster, its registry or credentials for it.
+    pub fn chooses_cluster(&self) -> bool {
+        let Arguments { servers, cluster, file, registry, settings, .. } = self.arguments();
+        servers.or(cluster).or(registry).is_some()
+            || file.is_some()
+            || settings.iter().any(|it| is_for_one_cluster(it))
     }
 
     /// Returns a client with the settings that were made from [`Self::properties`].
@@ -141,6 +167,10 @@ impl ClusterOptions {
             uses_config_variable: config.has_source(Source::VariableFile),
         })
     }
+}
+
+fn is_for_one_cluster(setting: &str) -> bool {
+    setting.split_once('=').is_some_and(|(key, _)| belongs_to_file(key))
 }
 
 /// The cluster of a command, and how the user has chosen it.

@@ -2,12 +2,13 @@
 import { explain, getOnce, post, topicNames } from './api.js';
 import { consentTo } from './consent.js';
 import { dialog } from './dialogs.js';
-import { element, input, problem, select, suggestions } from './elements.js';
+import { element, input, problem, suggestions } from './elements.js';
 import { reloadRecords } from './records.js';
-import { countMatches, describeSelection, matchNotes, rangesOf, walk } from './selection.js';
+import { countMatches, describeSelection, matchNotes, rangesOf } from './selection.js';
 import { count, number, sum } from './values.js';
 
 const NAMED_ORIGINS = 5;
+const NAMED_PARTITIONS = 5;
 
 /** @type {(record: TopicRecord) => Origin[]} */
 export const originsOf = record => record.origins ?? [];
@@ -68,6 +69,34 @@ function describeHomes(homes) {
   return `These dead letters come from several topics: ${named}${homes.length > NAMED_ORIGINS ? ' and more' : ''}. “Header” can choose those of one.`;
 }
 
+// One range for each partition, from its first match to its last.
+/** @type {(ranges: OffsetRange[]) => OffsetRange[]} */
+const joined = ranges => [...Map.groupBy(ranges, one => one.partition).values()].map(all => ({ ...all[0], end: all.at(-1).end }));
+
+// The broker merges the partitions by time, so each step gets all that is left of them.
+/** @type {(fields: Query, ranges: OffsetRange[], signal: AbortSignal, took: (step: CopyStep) => void) => Promise<void>} */
+async function copySteps(fields, ranges, signal, took) {
+  while (ranges.length > 0 && !signal.aborted) {
+    const text = ranges.map(({ partition, start, end }) => `${partition}:${start}:${end}`).join(',');
+    const step = /** @type {CopyStep} */ (await post('resend', { ...fields, ranges: text }));
+    took(step);
+    ranges = step.rest;
+  }
+}
+
+/** @type {(rest: OffsetRange[]) => string} */
+function describeRest(rest) {
+  const named = rest.slice(0, NAMED_PARTITIONS).map(one => `offset ${one.start} of partition ${one.partition}`).join(', ');
+  return rest.length > NAMED_PARTITIONS ? `${named} and more` : named || 'the end';
+}
+
+/** @type {(step: CopyStep) => void} */
+function checkStep({ refused, reason }) {
+  if (!reason) return;
+  const places = [...Map.groupBy(refused, ([partition]) => partition)].map(([partition, all]) => `offset ${spans(all.map(([, offset]) => offset))} of partition ${partition}`);
+  throw new Error(places.length > 0 ? `Failed: ${places.join('; ')} (${reason}).` : reason);
+}
+
 /** @type {(topic: string, selected: Query) => Promise<void>} */
 export async function sendAllAgain(topic, selected) {
   const topics = await topicNames();
@@ -83,9 +112,8 @@ export async function sendAllAgain(topic, selected) {
     fields: [
       describeSelection(query), label,
       suggestions('topics', topics),
-      select('placing', 'Partition', [['', 'Automatic'], ['same', 'Same partition'], ['key', 'By key']]),
     ],
-    preview: async ({ placing }, shown, task) => {
+    preview: async (_, shown, task) => {
       const isFirst = !matches;
       matches ??= await countMatches(ranges, query, task);
       const homes = homesOf(matches, topic);
@@ -96,25 +124,25 @@ export async function sendAllAgain(topic, selected) {
       }
       const name = field.value;
       if (!name) throw new Error(`${count(matches.total, 'record matches', 'records match')}. Enter a topic. ${homes.length > 1 ? describeHomes(homes) : ''}`);
-      const target = await getOnce('topic', { name });
-      const keeps = placing ? placing === 'same' : target.partitions.length === partitions.length;
-      const lacking = keeps && matches.ranges.find(range => range.partition >= target.partitions.length);
-      if (lacking) throw new Error(`${name} has no partition ${lacking.partition}.`);
-      shown.repartition = String(!keeps);
       /** @type {Set<string>} */
       const doubts = new Set();
-      await walk(matches.ranges, task.signal, async range => {
-        task.progress(`Checking the records for ${name}.`, matches.ranges.findIndex(one => one.partition === range.partition && one.end === range.end), matches.ranges.length);
-        const step = await post('resend', { ...query, ...range, name, repartition: !keeps, original: !placing, check: true });
+      /** @type {Set<string>} */
+      const choices = new Set();
+      let total = 0;
+      task.progress(`Checking the records for ${name}.`, total, matches.total);
+      await copySteps({ ...query, name, check: true }, joined(matches.ranges), task.signal, step => {
+        checkStep(step);
         step.doubts.forEach(one => doubts.add(one));
-        return step.next;
+        step.choices.forEach(one => choices.add(one));
+        total += step.count;
+        task.progress(`Checking the records for ${name}.`, total, matches.total);
       });
       task.signal.throwIfAborted();
-      const returns = !placing && matches.origins.some(one => one.topic === name && target.partitions[one.partition]);
-      const rule = keeps ? 'Each keeps its partition.' : 'The key decides the partition.';
+      shown.total = String(total);
       return [
-        element('p', {}, element('b', {}, count(matches.total, 'record')), ` will be written to ${name}, with the same bytes and the current time. `,
-          returns ? `Its dead letters return to their original partitions; other records ${keeps ? 'keep theirs' : 'go by key'}.` : rule, ' The originals stay.'),
+        element('p', {}, element('b', {}, count(total, 'record')), ` will be written to ${name}, with the same bytes and the current time. `,
+          [...choices, 'The originals stay.'].join(' ')),
+        total < matches.total && problem(`Left out: ${count(matches.total - total, 'record')} behind a transaction that is still open, or deleted meanwhile.`),
         matchNotes(matches, query, partitions),
         homes.some(([home]) => home !== name && home !== topic) && problem(describeHomes(homes)),
         consentTo(doubts),
@@ -122,12 +150,9 @@ export async function sendAllAgain(topic, selected) {
     },
     confirm: 'Send',
     // A stop waits for the request in flight, so that the count is exact.
-    send: ({ name, placing }, { repartition }, task) => withProgress(name, matches.total, task, wrote => walk(matches.ranges, task.signal, async range => {
-      const step = await post('resend', { ...query, ...range, name, repartition, original: !placing });
-      const hasOthers = matches.ranges.some(one => one.partition !== range.partition);
-      wrote(step.count, `offset ${step.next} of partition ${range.partition}${hasOthers ? '; lower partitions are done, and higher ones not begun' : ''}`);
-      checkDelivery(step, 'offset');
-      return step.next;
+    send: ({ name }, { total }, task) => withProgress(name, Number(total), task, wrote => copySteps({ ...query, name }, joined(matches.ranges), task.signal, step => {
+      wrote(step.count, describeRest(step.rest));
+      checkStep(step);
     })),
   });
 }

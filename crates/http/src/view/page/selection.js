@@ -57,7 +57,7 @@ export async function countMatches(ranges, query, { signal, progress }) {
     progress(`Counting: ${count(matches.total, 'record')} so far.`, searched, offsets);
     const step = await get('count', { ...query, ...range }, signal);
     // Only these parts are read again.
-    if (step.count > 0) matches.ranges.push({ ...range, end: step.next });
+    if (step.count > 0) matches.ranges.push({ ...range, start: step.start, end: step.next });
     matches.total += step.count;
     matches.uncommitted += step.uncommitted;
     matches.undecoded ||= step.undecoded;
