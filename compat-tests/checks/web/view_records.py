@@ -136,28 +136,13 @@ def copies_do_not_split_keys(visit: Visit) -> None:
     # The file needs several requests.
     visit.broker.run("produce two --json", lines([{"key": key, "value": "v" * 10_000} for key in KEYS]))
     upload(visit, "six", read(visit, "two"))
-    is_refused(visit, "six", "keys seem to be placed for 2")
-    visit.go("topics/two", "40 records")
-    visit.use("Resend all")
-    visit.fill(name="six", placing="same")
-    is_refused(visit, "six", "keys seem to be placed for 2")
-    write_anyway(visit)
-    same(len(read(visit, "six")), len(KEYS))
+    visit.confirm("40 records will be written", "placed by Java's hash")
+    visit.expect("dialog", [])
+    visit.broker.run("produce six --json -X partitioner=java", lines([{"key": key, "value": "v"} for key in KEYS]))
+    same(len({(one["key"], one["partition"]) for one in read(visit, "six")}), len(KEYS))
     upload(visit, "also-two", read(visit, "two"))
     visit.confirm("40 records will be written")
     visit.see("Wrote 40 records")
-
-
-def a_key_goes_where_the_topic_has_it(visit: Visit) -> None:
-    visit.broker.run("topics create hashed -p 6")
-    visit.broker.run("produce hashed --json -X partitioner=consistent_random", lines([{"key": key, "value": "v"} for key in KEYS]))
-    visit.go("topics/hashed", "40 records")
-    for key in KEYS[:2]:
-        visit.act("Produce", key=key, mode="tombstone")
-    upload(visit, "hashed", [{"key": key, "value": "new"} for key in KEYS])
-    visit.confirm("40 records will be written")
-    visit.expect("dialog", [])
-    same(len({(one["key"], one["partition"]) for one in read(visit, "hashed")}), len(KEYS))
 
 
 def records_must_fit_the_schemas(visit: Visit) -> None:
@@ -178,11 +163,17 @@ def records_must_fit_the_schemas(visit: Visit) -> None:
     is_refused(visit, "users", "lacks the schema")
     visit.go("topics/users")
     visit.use("Produce")
-    visit.fill(value="text", subject="")
+    visit.fill(value='{"di": 1}')
     visit.confirm()
-    is_refused(visit, "users", "lacks the schema")
+    visit.see("/di: the schema has no such field")
+    visit.fill(raw="true")
+    visit.confirm()
+    visit.expect("dialog", [])
+    same([one["value"] for one in read(visit, "users")], ['{"di": 1}'])
+    upload(visit, "foreign", [{"topic": "far", "partition": 0, "offset": 0, "key": None, "value": {"base64": "AAAAAAEQ"}}])
+    visit.see("Write anyway")
     write_anyway(visit)
-    same(len(read(visit, "users")), 1)
+    visit.see("Wrote 1 record")
 
 
 def the_newest_match_comes_first(visit: Visit) -> None:
@@ -248,7 +239,7 @@ def tabs_keep_filters_and_keys_fit(visit: Visit) -> None:
 
 
 STEPS = [filters_are_read_at_the_click, an_export_has_all_matches, an_export_can_be_stopped, an_upload_keeps_timestamps_unless_they_expire, copies_do_not_split_keys,
-         a_key_goes_where_the_topic_has_it, records_must_fit_the_schemas, the_newest_match_comes_first, produce_remembers_its_mode, the_own_topic_is_not_proposed,
+         records_must_fit_the_schemas, the_newest_match_comes_first, produce_remembers_its_mode, the_own_topic_is_not_proposed,
          deleted_records_leave_the_page, the_live_tail_resumes, tabs_keep_filters_and_keys_fit]
 
 

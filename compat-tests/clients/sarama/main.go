@@ -32,6 +32,10 @@ type client struct {
 type skip string
 
 func main() {
+	if os.Args[1] == "keys" {
+		writeKeys(os.Args[2])
+		return
+	}
 	version, err := sarama.ParseKafkaVersion(os.Args[1])
 	must(err)
 	c := &client{address: os.Args[2], version: version}
