@@ -1,7 +1,12 @@
 //! `ottla produce` puts a key where the topic's other producers put it, and deletes it wherever it is.
 
+use std::time::Duration;
+
 use ottla::TestBroker;
 use ottla::faults::{Effect, Rule};
+use ottla_client::Client;
+use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
+use ottla_operations::write::{InputRecord, SearchLimit, WriteOptions, WritePlan};
 use serde_json::json;
 
 use crate::produce_refusals::{refuses, run_on};
@@ -153,6 +158,40 @@ fn a_search_for_deleted_keys_that_fails_is_an_error() {
 }
 
 #[test]
+fn a_search_for_deleted_keys_names_the_limit_that_it_has_reached() {
+    let tools = Tools::start(&[]);
+    tools.out("topics create t -c cleanup.policy=compact");
+    tools.run("produce t -K :", &keyed(9)).ok();
+    // Each round adds a tombstone.
+    for (records, expected) in [(10, None), (10, Some("it reads at most 10 records"))] {
+        let mut producer =
+            Producer::new(Client::of(tools.0.address), "t", ProducerSettings::default()).unwrap();
+        let options = WriteOptions { deletes_keys: true, ..WriteOptions::default() };
+        let mut plan = WritePlan::new(&mut producer, "t", true, None, options).unwrap();
+        let tombstone = NewRecord { key: Some(b"user-1"), ..NewRecord::default() };
+        plan.send(&mut producer, &InputRecord::typed(tombstone), ()).unwrap();
+        producer.flush().unwrap();
+        let gap = plan.finish(&mut producer, SearchLimit { records, time: Duration::MAX }, ());
+        assert_eq!(gap.unwrap().as_deref(), expected);
+    }
+}
+
+#[test]
+fn a_key_is_found_among_large_records_and_many_partitions() {
+    let tools = Tools::start(&[]);
+    for (topic, partitions, size) in [("large", 4, 300_000), ("wide", 40, 1)] {
+        tools.out(&format!("topics create {topic} --partitions {partitions}"));
+        let line =
+            |n: i32| json!({"key": format!("k{n}"), "value": "v".repeat(size), "partition": n});
+        let lines = String::from_iter((0..partitions).map(|n| format!("{}\n", line(n))));
+        tools.run(&format!("produce {topic} --json"), &lines).ok();
+        let keys = String::from_iter((0..partitions).map(|n| format!("k{n}:v\n")));
+        tools.run(&format!("produce {topic} -K :"), &keys).ok();
+        assert_eq!(placement(&tools, topic).len(), partitions as usize);
+    }
+}
+
+#[test]
 fn binary_numbers_are_written_printed_and_found() {
     let tools = Tools::start(&[]);
     tools.run("produce longs -K : --key-type long", "42:a\n1790000000000123456:b\n-1:c\n").ok();
@@ -165,6 +204,11 @@ fn binary_numbers_are_written_printed_and_found() {
     assert_eq!(tools.out("consume longs -e -n 1 -f %k"), "\0\0\0\0\0\0\0*");
     assert_eq!(tools.out("consume longs -e -k 1790000000000123456"), "b\n");
     assert_eq!(tools.out("consume ints -e -k 1790000000"), "d\n");
+    // This key begins like a schema id.
+    tools.run("produce ids -k 5000000000 --key-type long", "g").ok();
+    let backup = tools.out("consume ids -e --json");
+    tools.out("topics delete ids");
+    tools.run("produce ids --json", &backup).ok();
     tools.run("produce copy --json", &tools.out("consume longs -e --json --key-type long")).ok();
     assert_eq!(tools.out("consume copy -e -K : --key-type long"), printed);
     assert_eq!(tools.out(r"consume copy -e -f %K"), "88881");

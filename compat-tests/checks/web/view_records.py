@@ -176,6 +176,29 @@ def records_must_fit_the_schemas(visit: Visit) -> None:
     visit.see("Wrote 1 record")
 
 
+def an_export_with_schema_ids_is_uploaded_again(visit: Visit) -> None:
+    same(post(visit.address, "register-schema", name="saved-value", schema=SCHEMA)[0], 200)
+    visit.broker.run("produce saved", '{"id": 1}')
+    visit.go("topics/saved", "1 record")
+    visit.act("Export")
+    records = exported(visit, "saved")
+    visit.broker.run("topics empty saved")
+    upload(visit, "saved", records)
+    visit.confirm("1 record will be written")
+    visit.see("Wrote 1 record")
+
+
+def the_start_of_an_upload_does_not_outvote_a_few_keys(visit: Visit) -> None:
+    visit.broker.run("topics create outvoted -p 6")
+    old = [{"key": key, "value": "v"} for key in KEYS[:4]]
+    visit.broker.run("produce outvoted --json -X partitioner=librdkafka", lines(old))
+    # The file needs several requests.
+    upload(visit, "outvoted", [{"key": f"new-{number}", "value": "v" * 1000} for number in range(200)] + old)
+    visit.confirm("204 records will be written")
+    visit.see("Wrote 204 records")
+    same(len({(one["key"], one["partition"]) for one in read(visit, "outvoted")}), 204)
+
+
 def the_newest_match_comes_first(visit: Visit) -> None:
     visit.broker.run("topics create uneven -p 2")
     visit.broker.run("produce uneven -p 0", "match old\n" * 60)
@@ -239,7 +262,8 @@ def tabs_keep_filters_and_keys_fit(visit: Visit) -> None:
 
 
 STEPS = [filters_are_read_at_the_click, an_export_has_all_matches, an_export_can_be_stopped, an_upload_keeps_timestamps_unless_they_expire, copies_do_not_split_keys,
-         records_must_fit_the_schemas, the_newest_match_comes_first, produce_remembers_its_mode, the_own_topic_is_not_proposed,
+         records_must_fit_the_schemas, an_export_with_schema_ids_is_uploaded_again, the_start_of_an_upload_does_not_outvote_a_few_keys,
+         the_newest_match_comes_first, produce_remembers_its_mode, the_own_topic_is_not_proposed,
          deleted_records_leave_the_page, the_live_tail_resumes, tabs_keep_filters_and_keys_fit]
 
 

@@ -29,6 +29,7 @@ use self::growth::BatchGrowth;
 pub use self::growth::configs_request;
 pub use self::sender::too_large;
 use self::sender::{InFlight, Sender};
+pub use self::topic_sample::{SampleGaps, SampleSize};
 use super::lanes::{Call, Lane, Waker};
 use super::link::{Reply, decode};
 use super::partitioner::KeyHash;

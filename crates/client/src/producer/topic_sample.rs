@@ -18,16 +18,32 @@ use crate::link::{Reply, decode};
 use crate::offsets::{LOG_LOOKUPS, as_log_offsets, read_lookups};
 use crate::{ClientError, check};
 
-/// The sample has at most this many partitions of each leader, and this many offsets of each of them.
-const PARTITIONS: usize = 32;
+/// The sample has at most this many offsets of each partition.
 const OFFSETS: i64 = 100;
-/// A leader returns about this many bytes for each partition, and for all of them.
-const PARTITION_BYTES: i32 = 128 << 10;
-const RESPONSE_BYTES: i32 = 512 << 10;
 /// A leader that stands still for this long is left out.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// This is the newest version of Fetch that identifies topics by name.
 const FETCH: i16 = 12;
+
+/// How much one leader contributes to a sample.
+#[derive(Clone, Copy)]
+pub struct SampleSize {
+    /// It returns records of at most this many partitions.
+    pub partitions: usize,
+    /// It returns about this many bytes for each partition.
+    pub partition_bytes: i32,
+    /// It returns about this many bytes for all of them.
+    pub bytes: i32,
+}
+
+/// What a sample lacks.
+#[derive(Clone, Copy)]
+pub struct SampleGaps {
+    /// A partition could not be read, for example for lack of permission.
+    pub is_unreadable: bool,
+    /// The sample's size has left out recent records.
+    pub is_cut: bool,
+}
 
 impl<T> Producer<T> {
     /// Returns the topic's configs, or the error with which a broker has refused to show them.
@@ -47,23 +63,23 @@ impl<T> Producer<T> {
         Ok(configs)
     }
 
-    /// Passes recent records and their partitions to `take`. Returns false if a partition could not be
-    /// read, for example for lack of permission.
+    /// Passes recent records and their partitions to `take`.
     pub fn recent_records(
         &mut self,
+        size: SampleSize,
         take: &mut dyn FnMut(&Record<'_>, i32),
-    ) -> Result<bool, ClientError> {
+    ) -> Result<SampleGaps, ClientError> {
         let mut starts = SortedMap::new();
         let (mut count, mut answered) = (0, 0);
-        for (leader, partitions) in self.recent_offsets(&mut answered)? {
+        let mut is_cut = false;
+        for (leader, mut partitions) in self.recent_offsets(size, &mut answered)? {
+            is_cut |= partitions.len() > size.partitions;
+            partitions.truncate(size.partitions);
             starts.extend(partitions.iter().map(|it| (it.partition, it.fetch_offset)));
             let topic =
                 FetchTopic { topic: (*self.topic).into(), partitions, ..Default::default() };
-            let request = FetchRequest {
-                max_bytes: RESPONSE_BYTES,
-                topics: vec![topic],
-                ..Default::default()
-            };
+            let request =
+                FetchRequest { max_bytes: size.bytes, topics: vec![topic], ..Default::default() };
             let call = Call::new(Key::Sample(count), FETCH, TIMEOUT);
             self.session.send(self.session.nearest_lane(leader), leader, call, move |_| request);
             count += 1;
@@ -74,9 +90,11 @@ impl<T> Producer<T> {
             let partition = data.partition_index;
             let Some(start) = starts.remove(&partition) else { continue };
             let name = TopicPartition::new(&*self.topic, partition);
+            let end = data.high_watermark;
             let fetched = check(data.error_code, None)
                 .and_then(|()| Fetched::new(name, Position::at(start), data));
             let read = fetched.and_then(|fetched| {
+                is_cut |= fetched.as_ref().is_none_or(|it| it.end.offset < end);
                 let Some(mut fetched) = fetched else { return Ok(()) };
                 fetched.read(|record, _| {
                     take(record, partition);
@@ -85,13 +103,15 @@ impl<T> Producer<T> {
             });
             answered -= i32::from(read.is_err());
         }
-        Ok(starts.is_empty() && answered == self.partition_count())
+        let is_unreadable = !starts.is_empty() || answered < self.partition_count();
+        Ok(SampleGaps { is_unreadable, is_cut })
     }
 
     /// Returns where to fetch, for each leader whose partitions have records. `answered` counts the
     /// partitions whose offsets are known.
     fn recent_offsets(
         &mut self,
+        size: SampleSize,
         answered: &mut i32,
     ) -> Result<Vec<(i32, Vec<FetchPartition>)>, ClientError> {
         let mut by_leader = SortedMap::<i32, Vec<TopicPartition>>::new();
@@ -125,12 +145,11 @@ impl<T> Producer<T> {
                 *answered += i32::from(log.is_ok());
                 if let Ok(log) = log
                     && log.start < log.end
-                    && partitions.len() < PARTITIONS
                 {
                     partitions.push(FetchPartition {
                         partition: name.partition,
                         fetch_offset: log.start.max(log.end.saturating_sub(OFFSETS)),
-                        partition_max_bytes: PARTITION_BYTES,
+                        partition_max_bytes: size.partition_bytes,
                         ..Default::default()
                     });
                 }

@@ -51,6 +51,11 @@ impl KeyPlacer {
         self.hash
     }
 
+    /// Returns the topic's keys, if they show no hash and are so few that saving loses none.
+    pub fn into_few_keys(self) -> Option<KeySample> {
+        (self.hash.is_none() && self.recent.len() <= sample::SAVED_KEYS).then_some(self.recent)
+    }
+
     /// Returns true if a partitioner that no hash describes has placed the topic's keys.
     pub fn is_custom(&self) -> bool {
         self.is_custom

@@ -12,7 +12,7 @@ use super::MAX_PARTITIONS;
 /// A sample follows this many keys, compares this many with the hashes, and is saved with this many.
 const MAX_KEYS: usize = 20_000;
 const COMPARED_KEYS: usize = 500;
-const SAVED_KEYS: usize = 200;
+pub const SAVED_KEYS: usize = 200;
 /// Keys fit a hash if the odds that they do so by chance are below one in this many.
 const ODDS: f64 = 10_000.0;
 /// Of the keys that would miss by chance, one in this many may miss a hash that fits.

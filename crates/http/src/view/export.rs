@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_formats::json_lines;
+use ottla_formats::schemas::{Part, SchemaHashes};
 use ottla_records::record::Record;
 use ottla_types::TopicPartition;
 use serde::{Deserialize, Serialize};
@@ -59,10 +60,19 @@ pub fn part(source: &mut Source<'_>, fields: &str) -> Result<ExportPart, Refusal
         let titles = ["partition", "offset", "time", "key"].into_iter().chain(columns);
         append_row(titles.chain(["value", "headers"]), &mut out);
     }
+    let mut hashes = source.registry().ok().map(SchemaHashes::new);
     let step = scan(source, fields, &mut |record, rows| {
         let (offset, time) = (record.offset.0, record.timestamp.0);
         match query.format {
-            Format::Jsonl => json_lines::append(&name, offset, time, &copy_of(record), &mut out),
+            Format::Jsonl => {
+                let copy = copy_of(record);
+                json_lines::append(&name, offset, time, &copy, &mut out);
+                if let Some(hashes) = &mut hashes {
+                    Part::BOTH
+                        .into_iter()
+                        .for_each(|part| hashes.append(&query.topic, part, &copy, &mut out));
+                }
+            }
             Format::Csv => append_csv(&query, record, rows, &mut out),
         }
         Ok(out.len() < PART_BYTES)

@@ -144,6 +144,7 @@ impl<'p> WritePlan<'p> {
             checked: 0,
             options,
         };
+        plan.topic.earlier_keys = plan.options.survey.target_keys.take();
         if exists {
             plan.open(producer)?;
         } else if let Some(source) = &plan.options.source {

@@ -116,7 +116,9 @@ impl WritePlan<'_> {
                 self.partition_by_key(producer, key, hash)
             }
             // A backup may have a key in several partitions, and is restored as it is.
-            (Some(key), _) if count > 1 && !self.options.survey.keys.has_split_key => {
+            (Some(key), _)
+                if self.asks_topic(producer) && !self.options.survey.keys.has_split_key =>
+            {
                 match self.topic.recent(producer)?.keys.partition(key, count, KeyHash::Murmur2) {
                     (recent, KeyRule::RecentRecord) if recent != own => {
                         self.findings.choose(Choice::RecentPartition);

@@ -73,6 +73,12 @@ impl WritePlan<'_> {
         (id, payload): (SchemaId, &[u8]),
     ) -> Result<()> {
         let hash = input.parts[part as usize].schema_hash;
+        // Many keys are 64-bit numbers, whose first bytes can look like a schema id.
+        let is_long =
+            part == Part::Key && input.record.key.is_some_and(|it| it.len() == size_of::<i64>());
+        if is_long && hash.is_none() && !self.subjects.has(&self.topic.name, part) {
+            return Ok(());
+        }
         let known = (part, id, hash.map(str::to_owned));
         if self.subjects.known_ids.contains(&known)
             || self.subjects.known_ids.len() >= MAX_KNOWN_IDS

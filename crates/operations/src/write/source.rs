@@ -44,6 +44,8 @@ impl SourceTopic {
 pub struct Survey {
     /// These are the keys of copied records, with their partitions in the source.
     pub(super) keys: KeySample,
+    /// These are the few keys that the target had before the input.
+    pub(super) target_keys: Option<KeySample>,
     /// This is the first topic that a record has named.
     topic: Option<String>,
     /// This is the first copied record, until it is looked up.
@@ -69,7 +71,10 @@ impl WritePlan<'_> {
     /// Returns what is known about the input, for a plan that continues with it.
     pub fn take_survey<T>(&mut self, producer: &Producer<T>) -> Survey {
         self.own_source_count(producer.client());
-        std::mem::take(&mut self.options.survey)
+        Survey {
+            target_keys: self.topic.take_earlier_keys(),
+            ..std::mem::take(&mut self.options.survey)
+        }
     }
 
     /// Returns the number of partitions of the topic that the input was exported from, if that is in this

@@ -153,14 +153,14 @@ fn search(
     }
     let mut count = 0;
     while let Some((name, fetched)) = reader.next()? {
-        if count >= limit.records {
-            return Ok(Some(format!("it reads at most {} records", limit.records)));
-        }
         if client.clock().monotonic() >= deadline {
             return Ok(Some(format!("it takes at most {} seconds", limit.time.as_secs())));
         }
         fetched?.read(|record, batch| {
             count += 1;
+            if count > limit.records {
+                return Ok(false);
+            }
             if let Some(key) = record.key.filter(|key| keys.contains(key)) {
                 let place = (name.partition, key.to_vec());
                 if record.value.is_some() {
@@ -172,6 +172,9 @@ fn search(
             }
             Ok::<_, ClientError>(true)
         })?;
+        if count > limit.records {
+            return Ok(Some(format!("it reads at most {} records", limit.records)));
+        }
     }
     Ok(None)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_client::producer::{Producer, configs_request};
+use ottla_client::producer::{Producer, SampleSize, configs_request};
 use ottla_client::{Client, ClientError, check};
 use ottla_formats::key_type::KeyType;
 use ottla_formats::placement::{KeyPlacer, KeySample, MAX_PARTITIONS};
@@ -28,6 +28,11 @@ const GROWTH_TIMEOUT: Duration = Duration::from_secs(30);
 /// A broker may not know a topic that was just created, so it is asked this often.
 const CONFIG_ATTEMPTS: usize = 20;
 const CONFIG_PAUSE: Duration = Duration::from_millis(100);
+/// The first sample is small, because it usually shows the hash. Otherwise each key counts.
+const FIRST_SAMPLE: SampleSize =
+    SampleSize { partitions: 32, partition_bytes: 128 << 10, bytes: 512 << 10 };
+const SECOND_SAMPLE: SampleSize =
+    SampleSize { partitions: 1000, partition_bytes: 2 << 20, bytes: 16 << 20 };
 /// This is the resource type of a topic in requests about configs.
 const TOPIC_RESOURCE: i8 = 2;
 
@@ -42,13 +47,27 @@ pub(super) struct Recent {
     pub has_plain: [bool; 2],
     /// Some partitions could not be read.
     pub is_partial: bool,
+    /// A larger sample would have more keys.
+    is_cut: bool,
 }
 
 impl Recent {
     pub fn read<T>(producer: &mut Producer<T>) -> Result<Self, ClientError> {
+        let first = Self::sample(producer, FIRST_SAMPLE)?;
+        let has_keys = first.has_ids[Part::Key as usize] || first.has_plain[Part::Key as usize];
+        if first.is_cut && has_keys && first.keys.hash().is_none() && producer.partition_count() > 1
+        {
+            let second = Self::sample(producer, SECOND_SAMPLE)?;
+            // A slow link may not carry it in time.
+            return Ok(if second.is_partial { first } else { second });
+        }
+        Ok(first)
+    }
+
+    fn sample<T>(producer: &mut Producer<T>, size: SampleSize) -> Result<Self, ClientError> {
         let (mut recent, mut sample, mut key_types) =
             (Self::default(), KeySample::default(), Vec::new());
-        let is_whole = producer.recent_records(&mut |record, partition| {
+        let gaps = producer.recent_records(size, &mut |record, partition| {
             // A tombstone may have been sent to a partition that its key has left.
             sample.add(record.key, partition, record.value.map(|_| record.timestamp.0));
             if let Some(kind) = record.key.map(KeyType::guess).filter(|it| !key_types.contains(it))
@@ -65,7 +84,8 @@ impl Recent {
         Ok(Self {
             keys: KeyPlacer::new(sample, producer.partition_count()),
             key_type: key_types.pop().filter(|_| key_types.is_empty()),
-            is_partial: !is_whole,
+            is_partial: gaps.is_unreadable,
+            is_cut: gaps.is_cut,
             ..recent
         })
     }
@@ -91,6 +111,8 @@ pub(super) struct Topic {
     pub may_read: bool,
     is_open: bool,
     has_refused_config: bool,
+    /// The topic had these keys when an earlier plan for the same input has read it.
+    pub earlier_keys: Option<KeySample>,
     /// A new topic gets at least this many partitions.
     pub wanted_count: i32,
     /// A new topic starts with this many partitions. It is looked up on demand, like the next two.
@@ -107,6 +129,7 @@ impl Topic {
             may_read,
             is_open: false,
             has_refused_config: false,
+            earlier_keys: None,
             wanted_count: 1,
             default_count: None,
             recent: None,
@@ -177,13 +200,22 @@ impl Topic {
     }
 
     pub fn recent<T>(&mut self, producer: &mut Producer<T>) -> Result<&Recent> {
-        let recent = match self.recent.take() {
+        let mut recent = match self.recent.take() {
             Some(recent) => recent,
             None if self.is_new => Recent::default(),
             None if self.may_read => Recent::read(producer)?,
             None => Recent { is_partial: true, ..Recent::default() },
         };
+        if let Some(keys) = self.earlier_keys.take() {
+            recent.keys = KeyPlacer::new(keys, producer.partition_count());
+        }
         Ok(self.recent.insert(recent))
+    }
+
+    /// Returns the topic's keys from before the input, if they show no hash and are few enough to save.
+    /// Otherwise the first part of an input could outvote them.
+    pub fn take_earlier_keys(&mut self) -> Option<KeySample> {
+        self.earlier_keys.take().or_else(|| self.recent.take()?.keys.into_few_keys())
     }
 
     fn configs<T>(&mut self, producer: &mut Producer<T>) -> Result<Configs> {

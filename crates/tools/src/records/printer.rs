@@ -165,9 +165,7 @@ impl Printer {
             } else if decoded.is_none() && part.split_stored(record).is_some() {
                 let headers = record.headers.iter().collect();
                 let stored = NewRecord { key: record.key, value: record.value, headers };
-                if let Some(hash) = hashes.of(&name.topic, part, &stored) {
-                    add_field(part, "schema_hash", hash, &mut self.buffer);
-                }
+                hashes.append(&name.topic, part, &stored, &mut self.buffer);
             }
         }
     }
