@@ -238,7 +238,7 @@ class RecordTasks:
         page.expect("dialog", [])
         same([(one["key"], one["value"][5:]) for one in self.tasks.read("typed")], [("k", "\x10")])
         self.click("Upload")
-        self.pick({"decoded.jsonl": json.dumps({"key": "k", "value": json.dumps({"id": 9})}).encode()})
+        self.pick({"decoded.jsonl": json.dumps({"topic": "plain", "key": "k", "value": json.dumps({"id": 9})}).encode()})
         page.see("consumers may fail", "choose “Records to encode”")
         self.look("upload-plain")
         page.browser.press(ESCAPE)

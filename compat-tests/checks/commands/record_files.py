@@ -52,11 +52,17 @@ class Desk:
         self.ottla(f"topics create {topic} --partitions {partitions}")
         suggested = post(self.page, "upload", name=topic, data=base64.b64encode(data))[1]
         require(suggested == {"format": expected_format}, f"{suggested} for {topic}")
-        for start in range(0, len(data), piece):
-            more = json.dumps(start + piece < len(data))
-            status, step = post(self.page, "upload", name=topic, data=base64.b64encode(data[start:start + piece]), more=more, **suggested, **fields)
-            require(status == 200 and not step["stopped"] and not step["failed"], f"{topic}: {status} {step}")
-            fields["state"] = step["state"]
+        checked = {"check": "true"}
+        for size in 100_000, piece:
+            state, doubts = {}, []
+            for start in range(0, len(data), size):
+                more = json.dumps(start + size < len(data))
+                status, step = post(self.page, "upload", name=topic, data=base64.b64encode(data[start:start + size]), more=more, **suggested, **fields,
+                                    **state, **checked)
+                require(status == 200 and not step["stopped"] and not step["failed"], f"{topic}: {status} {step}")
+                state = {"state": step["state"]}
+                doubts += step["doubts"]
+            checked = {"survey": step["survey"], "anyway": json.dumps(bool(doubts))}
 
     def restores(self, source, topic, data, doubt=None, flags=""):
         """Both ways must give the records of the source. The command refuses at first if there is a doubt."""

@@ -61,6 +61,11 @@ impl KeyPlacer {
         self.is_custom
     }
 
+    /// Returns true if one of the topic's recent keys is in several partitions.
+    pub fn has_split_key(&self) -> bool {
+        self.recent.has_split_key
+    }
+
     /// Returns true if none of the topic's recent records has this key.
     pub fn is_new(&self, key: &[u8]) -> bool {
         self.recent.partition_of(key).is_none()

@@ -115,12 +115,13 @@ impl WritePlan<'_> {
             (Some(_), Some(CopyPlacement::Hashed(hash))) => {
                 self.partition_by_key(producer, key, hash)
             }
-            // A backup may have a key in several partitions, and is restored as it is.
+            // The key's recent records win, unless either side has keys in several partitions anyway.
             (Some(key), _)
                 if self.asks_topic(producer) && !self.options.survey.keys.has_split_key =>
             {
-                match self.topic.recent(producer)?.keys.partition(key, count, KeyHash::Murmur2) {
-                    (recent, KeyRule::RecentRecord) if recent != own => {
+                let keys = &self.topic.recent(producer)?.keys;
+                match keys.partition(key, count, KeyHash::Murmur2) {
+                    (recent, KeyRule::RecentRecord) if recent != own && !keys.has_split_key() => {
                         self.findings.choose(Choice::RecentPartition);
                         Ok(Some(recent))
                     }
