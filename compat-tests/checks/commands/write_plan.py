@@ -1,6 +1,7 @@
-"""Runs one table of cases through `ottla produce`, a seed and the web UI's dialogs, among keys that Java, librdkafka and Sarama have written.
+"""Runs one table of cases through `ottla produce`, `ottla copy`, a seed and the web UI's dialogs, among keys that Java, librdkafka and Sarama have written.
 
-An application writes its keys, Ottla writes some, and then the application writes those too. Each key's last two records must be in one partition."""
+An application writes its keys, Ottla writes some, and then the application writes those too. Each key's last two records must be in one partition.
+The check `view-replay` has Spring's dead letters."""
 
 import argparse
 import json
@@ -51,7 +52,7 @@ class Case:
     def key(self, number: int) -> str:
         return f"user-{number}" if self.key_type == "string" else str(1_790_000_000_000_123_456 + number)
 
-    def keys(self) -> list[str]:
+    def own_keys(self) -> list[str]:
         return [self.key(number) for number in self.numbers]
 
 
@@ -94,7 +95,7 @@ def read(broker: LocalBroker, topic: str) -> list[dict]:
 
 def verify(broker: LocalBroker, topics: Topics) -> None:
     """Compares the stored keys and the partitions of Ottla's records with those that the application gives them."""
-    application_writes(broker, topics, "after", Case.keys)
+    application_writes(broker, topics, "after", Case.own_keys)
     for topic, case in topics.items():
         records = read(broker, topic)
         ours, theirs = (sorted(json.dumps([one["key"], one["partition"]]) for one in records if one["value"] == value) for value in ("ottla", "after"))
@@ -104,14 +105,14 @@ def verify(broker: LocalBroker, topics: Topics) -> None:
 def fill_source(broker: LocalBroker, topic: str, case: Case) -> str:
     """Returns a topic with one partition, from which the case's records can be sent again."""
     source = f"source-of-{topic}"
-    broker.run(f"produce {source} -K : --key-type {case.key_type}", "".join(f"{key}:ottla\n" for key in case.keys()))
+    broker.run(f"produce {source} -K : --key-type {case.key_type}", "".join(f"{key}:ottla\n" for key in case.own_keys()))
     return source
 
 
 def keys_of_produce(visit: Visit) -> None:
     topics = prepare(visit.broker, "produce")
     for topic, case in topics.items():
-        visit.broker.run(f"produce {topic} -K :", "".join(f"{key}:ottla\n" for key in case.keys()))
+        visit.broker.run(f"produce {topic} -K :", "".join(f"{key}:ottla\n" for key in case.own_keys()))
     verify(visit.broker, topics)
 
 
@@ -119,6 +120,13 @@ def keys_of_a_pipe(visit: Visit) -> None:
     topics = prepare(visit.broker, "pipe")
     for topic, case in topics.items():
         visit.broker.run(f"produce {topic} --json", lines(read(visit.broker, fill_source(visit.broker, topic, case))))
+    verify(visit.broker, topics)
+
+
+def keys_of_copy(visit: Visit) -> None:
+    topics = prepare(visit.broker, "copy")
+    for topic, case in topics.items():
+        visit.broker.run(f"copy {fill_source(visit.broker, topic, case)} {topic}")
     verify(visit.broker, topics)
 
 
@@ -131,7 +139,7 @@ def keys_of_a_seed(visit: Visit) -> None:
         Path(directory, "topics.txt").write_text("".join(
             f"{topic} {case.partitions}{f' partitioner={case.client}' * (topic in named)}\n" for topic, case in (exported | named).items()))
         for topic, case in (exported | named).items():
-            own = [{"key": key, "value": "ottla", **({"key_type": "java.lang.Long"} if case.key_type == "long" else {})} for key in case.keys()]
+            own = [{"key": key, "value": "ottla", **({"key_type": "java.lang.Long"} if case.key_type == "long" else {})} for key in case.own_keys()]
             Path(directory, "records", f"{topic}.jsonl").write_text(lines((read(visit.broker, topic) if topic in exported else []) + own))
         with local_broker(software.ottla(), f"ottla.seed.dir={directory}") as seeded:
             verify(seeded, exported | named)
@@ -144,7 +152,7 @@ def keys_of_the_dialog_produce(visit: Visit) -> None:
     topics = prepare(visit.broker, "dialog")
     for topic, case in topics.items():
         visit.go(f"topics/{topic}", "Offset")
-        for key in case.keys():
+        for key in case.own_keys():
             visit.act("Produce", key=key, value="ottla")
     verify(visit.broker, topics)
 
@@ -152,7 +160,7 @@ def keys_of_the_dialog_produce(visit: Visit) -> None:
 def keys_of_the_dialog_upload(visit: Visit) -> None:
     topics = prepare(visit.broker, "upload")
     for topic, case in topics.items():
-        upload(visit, topic, [{"key": key, "value": "ottla"} for key in case.keys()])
+        upload(visit, topic, [{"key": key, "value": "ottla"} for key in case.own_keys()])
         visit.confirm("3 records will be written")
         visit.expect("dialog", [])
     verify(visit.broker, topics)
@@ -168,15 +176,23 @@ def keys_of_the_dialog_resend(visit: Visit) -> None:
     verify(visit.broker, topics)
 
 
+def keys_of_the_dialog_resend_all(visit: Visit) -> None:
+    topics = prepare(visit.broker, "resend-all")
+    for topic, case in topics.items():
+        visit.go(f"topics/{fill_source(visit.broker, topic, case)}", "3 records")
+        visit.act("Resend all", f"3 records will be written to {topic}", name=topic)
+    verify(visit.broker, topics)
+
+
 def tombstones_leave_no_value(visit: Visit) -> None:
     by_command, by_dialog = prepare(visit.broker, "tombstone"), prepare(visit.broker, "tombstone-dialog")
     # In a topic that has grown, a key then has a value in two partitions.
-    application_writes(visit.broker, by_command | by_dialog, "after", Case.keys)
+    application_writes(visit.broker, by_command | by_dialog, "after", Case.own_keys)
     for topic, case in by_command.items():
-        visit.broker.run(f"produce {topic} --tombstone", "\n".join(case.keys()))
+        visit.broker.run(f"produce {topic} --tombstone", "\n".join(case.own_keys()))
     for topic, case in by_dialog.items():
         visit.go(f"topics/{topic}", "Offset")
-        for key in case.keys():
+        for key in case.own_keys():
             visit.act("Produce", key=key, mode="tombstone")
     for topic, case in (by_command | by_dialog).items():
         latest = {(json.dumps(one["key"]), one["partition"]): one["value"] for one in read(visit.broker, topic)}
@@ -212,8 +228,8 @@ def values_follow_the_topics_subject(visit: Visit) -> None:
             same([topic, printed], [topic, [expected] * (1 + (flags is not None))])
 
 
-STEPS = [keys_of_produce, keys_of_a_pipe, keys_of_a_seed, keys_of_the_dialog_produce, keys_of_the_dialog_upload, keys_of_the_dialog_resend,
-         tombstones_leave_no_value, values_follow_the_topics_subject]
+STEPS = [keys_of_produce, keys_of_a_pipe, keys_of_copy, keys_of_a_seed, keys_of_the_dialog_produce, keys_of_the_dialog_upload, keys_of_the_dialog_resend,
+         keys_of_the_dialog_resend_all, tombstones_leave_no_value, values_follow_the_topics_subject]
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:
