@@ -216,7 +216,8 @@ impl<'p> CopyPlan<'p> {
         let Writer { mut plan, producer, ids, outcome, .. } = self.writer;
         let mut choices = [outcome.choices, plan.take_choices()].concat();
         choices.retain(|it| !matches!(it, Choice::CreatedTopic(_)));
-        let partitions = self.new_topic.map_or(producer.partition_count(), |(_, count, _)| count);
+        let partitions =
+            self.new_topic.map_or_else(|| producer.partition_count(), |(_, count, _)| count);
         CopyOutcome {
             choices,
             placement: plan.copy_placement().filter(|_| partitions > 1),
@@ -354,16 +355,16 @@ impl Writer<'_> {
     fn count_results(&mut self) -> Result<()> {
         let duplicates = self.producer.take_possible_duplicates();
         self.outcome.possible_duplicates += duplicates.values().sum::<usize>();
-        let mut result = Ok(());
+        let mut first_error = None;
         for outcome in self.producer.outcomes() {
             match outcome.offset {
                 Ok(_) => self.outcome.copied += outcome.tags.len() as u64,
                 Err(error) => {
                     self.outcome.failed.extend(outcome.tags);
-                    result = result.and(Err(CopyError::of_target(error)));
+                    first_error.get_or_insert(error);
                 }
             }
         }
-        result
+        first_error.map_or(Ok(()), |error| Err(CopyError::of_target(error)))
     }
 }

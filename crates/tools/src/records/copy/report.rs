@@ -60,7 +60,7 @@ impl Report<'_> {
             false => text = format!("{}\n", visible(&self.summary(&outcome))).into(),
         }
         let printed = console.out.write_all(&text);
-        failure.map_or(Ok(()), Err).and(printed.map_err(Failure::from))
+        failure.map_or_else(|| Ok(printed?), Err)
     }
 
     fn summary(&self, outcome: &CopyOutcome) -> String {
