@@ -17,6 +17,8 @@ mod linux;
 #[cfg(target_os = "linux")]
 mod netlink;
 mod portable;
+#[cfg(target_os = "linux")]
+mod process_tree;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]
@@ -188,6 +190,15 @@ per_system! {
 
     /// Lowers the priority of the calling thread if that is possible, and never that of another.
     fn lower_thread_priority();
+
+    /// Makes this process the parent of each descendant whose own parent ends, if the system can.
+    fn adopt_orphans();
+
+    /// The processes below this one. It is empty if the system does not tell.
+    fn descendants(process: u32) -> Vec<u32>;
+
+    /// The local ports of the TCP sockets of these processes. It is empty if the system does not tell.
+    fn tcp_ports(processes: &[u32]) -> Vec<u16>;
 
     /// The bytes of memory that the container or service of this process may use, if it has a limit.
     fn memory_limit() -> Option<u64>;

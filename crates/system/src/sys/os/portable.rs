@@ -89,6 +89,16 @@ pub fn avoid_huge_pages(_: &MmapMut) {}
 /// `setpriority` would slow down the whole process.
 pub fn lower_thread_priority() {}
 
+pub fn adopt_orphans() {}
+
+pub fn descendants(_: u32) -> Vec<u32> {
+    Vec::new()
+}
+
+pub fn tcp_ports(_: &[u32]) -> Vec<u16> {
+    Vec::new()
+}
+
 pub fn memory_limit() -> Option<u64> {
     None
 }

@@ -1,12 +1,13 @@
 //! Job control over child processes, for `ottla cluster` and `ottla run`.
 
 use std::io;
-use std::os::unix::process::CommandExt as _;
-use std::process::{Child, Command};
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::process::{Child, Command, ExitStatus};
 
+use rustix::io::retry_on_intr;
 use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, test_kill_process_group,
-    waitid,
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, kill_process, kill_process_group,
+    test_kill_process_group, wait, waitid,
 };
 
 use crate::sys::os::ChildSignal;
@@ -42,6 +43,12 @@ pub fn signal_group(leader: u32, signal: ChildSignal) -> io::Result<()> {
 /// Returns true while the group of that child has a process, even one that only waits to be reaped.
 pub fn group_exists(leader: u32) -> bool {
     pid(leader).is_ok_and(|leader| test_kill_process_group(leader).is_ok())
+}
+
+/// Waits until any child ends, and returns its id and status. Returns `None` if there is no child.
+pub fn wait_for_any() -> Option<(u32, ExitStatus)> {
+    let (child, status) = retry_on_intr(|| wait(WaitOptions::empty())).ok()??;
+    Some((child.as_raw_nonzero().get().unsigned_abs(), ExitStatus::from_raw(status.as_raw())))
 }
 
 /// True once all threads of a child have stopped after [`ChildSignal::Pause`].

@@ -4,7 +4,7 @@
 use std::io;
 use std::os::windows::io::AsRawHandle as _;
 use std::os::windows::process::CommandExt as _;
-use std::process::{Child, Command};
+use std::process::{Child, Command, ExitStatus};
 
 use windows_sys::Win32::Foundation::{HANDLE_FLAG_INHERIT, SetHandleInformation};
 
@@ -43,6 +43,11 @@ pub fn signal_group(_: u32, _: ChildSignal) -> io::Result<()> {
 /// Returns false, because Windows has no such groups.
 pub fn group_exists(_: u32) -> bool {
     false
+}
+
+/// Returns `None`, because Windows can wait only for a given child.
+pub fn wait_for_any() -> Option<(u32, ExitStatus)> {
+    None
 }
 
 pub fn is_paused(_: u32) -> io::Result<bool> {
