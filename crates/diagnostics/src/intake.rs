@@ -123,9 +123,9 @@ impl Diagnostics {
             return None;
         }
         let open = || {
-            Arc::new(
-                self.recorder.open(origin.client_id, self.hints.is_some() && origin.is_of_client()),
-            ) as _
+            let is_for_reports = self.hints.is_some() && origin.is_of_client();
+            Arc::new(self.recorder.open(origin.client_id, origin.connection.peer, is_for_reports))
+                as _
         };
         origin.connection.history.get_or_init(open).downcast_ref()
     }

@@ -221,19 +221,21 @@ fn fetches(parts: &BrokerParts) -> String {
     let mut all = Vec::new();
     for connection in Diagnostics::of(parts).recorder.connections(Timestamp(0)) {
         for (partition, _, reads) in connection.traffic.lock().reads.iter() {
-            all.push((Arc::clone(&connection.client_id), partition.clone(), *reads));
+            all.push((Arc::clone(&connection), partition.clone(), *reads));
         }
     }
     all.retain(|(_, _, reads)| reads.fetched.is_some());
-    list("fetches", &all, |(client_id, partition, reads)| {
+    list("fetches", &all, |(connection, partition, reads)| {
         let (first, next) = reads.fetched.map(|(first, next)| (first.0, next.0)).unzip();
         json!({
-            "client_id": &**client_id,
+            "client_id": &*connection.client_id,
+            "address": connection.address.to_string(),
             "topic": &*partition.topic,
             "partition": partition.partition,
             "first_offset": first,
             "next_offset": next,
             "first_time_ms": reads.first_fetch.0,
+            "last_time_ms": reads.last_fetch.0,
         })
     })
 }

@@ -51,6 +51,9 @@ fn rules_are_added_counted_and_removed_and_requests_listed() {
     let requests = ask("GET /faults/requests", "").1["requests"].as_array().unwrap().clone();
     let produce = requests.iter().find(|request| request["api"] == "Produce").unwrap();
     assert_eq!((&produce["rule"], &produce["topics"]), (&json!(1), &json!(["t"])));
+    assert_eq!(produce["acks"], -1);
+    let fetch = requests.iter().find(|request| request["api"] == "Fetch").unwrap();
+    assert_eq!(fetch["isolation_level"], "read_uncommitted");
     assert!(requests[0]["error"].is_string(), "the topic does not exist at first");
     let last = ask(&format!("GET /faults/requests?after={}", requests.len() - 1), "").1;
     assert_eq!(last, json!({ "requests": [requests.last()] }));

@@ -36,6 +36,14 @@ pub struct RecentRequest {
     pub topics: Vec<String>,
     /// The first group that it concerns.
     pub group: Option<String>,
+    /// The member id with which it joins that group or sends a heartbeat.
+    pub member: Option<String>,
+    /// The first transactional id that it concerns, unless it names topics.
+    pub transactional_id: Option<String>,
+    /// The `acks` of a Produce; -1 stands for `all`.
+    pub acks: Option<i16>,
+    /// The `isolation.level` of a Fetch: `read_committed` or `read_uncommitted`.
+    pub isolation_level: Option<&'static str>,
     /// Kafka's name of the error that a rule has injected, or else of the first one in the response.
     pub error: Option<&'static str>,
     /// The time until its response was ready, including a delay.
@@ -59,7 +67,11 @@ pub struct Summary {
     first_topic: Option<Arc<str>>,
     other_topics: Vec<Arc<str>>,
     group: Option<Arc<str>>,
+    member: Option<Arc<str>>,
+    transactional_id: Option<Arc<str>>,
     name_bytes: usize,
+    pub acks: Option<i16>,
+    pub reads_committed: Option<bool>,
     pub error: Option<ErrorCode>,
     pub rule: Option<u64>,
     pub responded: bool,
@@ -82,14 +94,21 @@ impl Summary {
     /// What a name costs besides its text, if it is not shared.
     const NAME_OVERHEAD: usize = 32;
 
-    /// Notes the topic and group of a part, as far as there is room.
+    /// Notes the names in a part, as far as there is room.
     pub fn note(&mut self, part: Part<'_>) {
         if let Some(topic) = part.topic.map(cut).filter(|it| self.takes(it)) {
             self.note_topic(&topic.into());
         }
-        if let Some(group) = part.group.map(cut).filter(|_| self.group.is_none()) {
-            self.name_bytes += Self::NAME_OVERHEAD + group.len();
-            self.group = Some(group.into());
+        for (name, first) in [
+            (part.group, &mut self.group),
+            (part.member.filter(|it| !it.is_empty()), &mut self.member),
+            // The handler of a Produce fills in its summary without an allocation, and so without this id.
+            (part.transactional_id.filter(|_| part.topic.is_none()), &mut self.transactional_id),
+        ] {
+            if let Some(name) = name.map(cut).filter(|_| first.is_none()) {
+                self.name_bytes += Self::NAME_OVERHEAD + name.len();
+                *first = Some(name.into());
+            }
         }
     }
 
@@ -132,6 +151,11 @@ impl EndedRequest {
             version: self.version,
             topics: self.summary.topics().map(str::to_owned).collect(),
             group: self.summary.group.as_deref().map(str::to_owned),
+            member: self.summary.member.as_deref().map(str::to_owned),
+            transactional_id: self.summary.transactional_id.as_deref().map(str::to_owned),
+            acks: self.summary.acks,
+            isolation_level: (self.summary.reads_committed)
+                .map(|it| if it { "read_committed" } else { "read_uncommitted" }),
             error: self.summary.error.map(ErrorCode::name),
             duration: self.duration,
             rule: self.summary.rule,

@@ -76,6 +76,8 @@ pub struct Part<'a> {
     pub topic_id: uuid::Uuid,
     pub partition: Option<i32>,
     pub group: Option<&'a str>,
+    /// Rules cannot select by it.
+    pub member: Option<&'a str>,
     pub transactional_id: Option<&'a str>,
 }
 

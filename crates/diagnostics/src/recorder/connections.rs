@@ -1,5 +1,6 @@
 //! What each connection has written and read.
 
+use core::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ pub(super) struct Connections {
 pub struct Connection {
     /// That of its first request.
     pub client_id: Arc<str>,
+    /// The client's end of it.
+    pub address: SocketAddr,
     pub closed: OnceLock<Timestamp>,
     /// False if only the charts read it.
     is_for_reports: bool,
@@ -175,7 +178,12 @@ impl Connections {
 }
 
 impl Recorder {
-    pub fn open(self: &Arc<Self>, client_id: &str, is_for_reports: bool) -> Session {
+    pub fn open(
+        self: &Arc<Self>,
+        client_id: &str,
+        address: SocketAddr,
+        is_for_reports: bool,
+    ) -> Session {
         let traffic = Traffic {
             last_request: self.clock.wall(),
             now: self.clock.monotonic(),
@@ -193,6 +201,7 @@ impl Recorder {
         };
         let connection = Arc::new(Connection {
             client_id: cut(client_id).into(),
+            address,
             closed: OnceLock::new(),
             is_for_reports,
             traffic: Mutex::new(traffic),

@@ -1,5 +1,6 @@
 //! The one rule, for each kind of entry.
 
+use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use ottla_broker::faults::recent::{EndedRequest, RequestList as _, Summary};
@@ -11,6 +12,7 @@ use super::observations::{Client, Observation};
 use super::samples::{Measure, STEP, STEPS, Sample};
 use super::*;
 
+const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 const SMALL: usize = 64 << 10;
 const TICK: Duration = Duration::from_millis(1);
 
@@ -33,7 +35,7 @@ fn list_request(recorder: &Recorder, connection: u64) {
         id: 0,
         time: Timestamp(0),
         client_id: "app".into(),
-        address: ([127, 0, 0, 1], 1).into(),
+        address: ADDRESS,
         api: Api::Produce,
         version: 0,
         duration: Duration::ZERO,
@@ -53,7 +55,7 @@ const KINDS: [fn(&Session, &Arc<str>); 13] = [
     |it, name| _ = it.read(&TopicPartition::new(&**name, 0), None),
     |it, name| it.offset_fetch(name, &TopicPartition::new(&**name, 0)),
     |it, name| it.use_group(name),
-    |it, name| drop(it.recorder.open(name, true)),
+    |it, name| drop(it.recorder.open(name, ADDRESS, true)),
     |it, name| it.recorder.use_group(name),
     |it, name| it.recorder.add_notice(name, name.repeat(50)),
     |it, name| it.recorder.add_refusal(Finding::new("kind", None, name.repeat(200))),
@@ -75,7 +77,8 @@ const KINDS: [fn(&Session, &Arc<str>); 13] = [
 fn each_kind_stays_in_the_budget_and_displaces_only_what_is_idle() {
     for (kind, add) in KINDS.iter().enumerate() {
         let (recorder, clock) = recorder(SMALL);
-        let (flood, steady) = (recorder.open("flood", true), recorder.open("steady", true));
+        let (flood, steady) =
+            (recorder.open("flood", ADDRESS, true), recorder.open("steady", ADDRESS, true));
         let (busy, partition) = (Arc::from("busy"), TopicPartition::new("busy", 0));
         steady.write(&"idle".into(), "app", 1, clock.monotonic());
         steady.offset_fetch(&busy, &partition);
@@ -99,7 +102,7 @@ fn each_kind_stays_in_the_budget_and_displaces_only_what_is_idle() {
 #[test]
 fn short_connections_do_not_displace_what_a_running_test_needs() {
     let (recorder, clock) = recorder(SMALL);
-    let (paused, partition) = (recorder.open("app", true), TopicPartition::new("t", 0));
+    let (paused, partition) = (recorder.open("app", ADDRESS, true), TopicPartition::new("t", 0));
     paused.offset_fetch(&"group".into(), &partition);
     paused.read(&partition, None);
     paused.read(&partition, Some((Offset(3), Offset(5))));
@@ -107,7 +110,7 @@ fn short_connections_do_not_displace_what_a_running_test_needs() {
     list_request(&recorder, 0);
     let known_after = |pause| {
         clock.advance(pause);
-        (0..1000).for_each(|_| _ = recorder.open("tool", true).read(&partition, None));
+        (0..1000).for_each(|_| _ = recorder.open("tool", ADDRESS, true).read(&partition, None));
         paused.read(&partition, None);
         let traffic = paused.connection.traffic.lock();
         [
@@ -126,7 +129,7 @@ fn short_connections_do_not_displace_what_a_running_test_needs() {
 fn more_than_the_budget_at_one_time_is_cut_to_it() {
     for (kind, add) in KINDS.iter().enumerate() {
         let recorder = recorder(SMALL).0;
-        let session = recorder.open("flood", true);
+        let session = recorder.open("flood", ADDRESS, true);
         (0..1000).for_each(|number| add(&session, &number.to_string().into()));
         recorder.make_room();
         assert!((SMALL / 2..=SMALL).contains(&size(&recorder)), "kind {kind}");
@@ -136,9 +139,9 @@ fn more_than_the_budget_at_one_time_is_cut_to_it() {
 #[test]
 fn a_connection_tells_its_arrival_again_when_that_may_be_forgotten() {
     let recorder = recorder(SMALL).0;
-    let session = recorder.open("app", true);
+    let session = recorder.open("app", ADDRESS, true);
     assert_eq!([false, true, true].map(|it| session.request(TICK, it)), [false, true, false]);
-    (0..1000).for_each(|_| drop(recorder.open("probe", true)));
+    (0..1000).for_each(|_| drop(recorder.open("probe", ADDRESS, true)));
     assert!(session.request(TICK, true));
 }
 
@@ -175,7 +178,8 @@ fn a_finding_that_recurs_soon_is_counted() {
 fn charts_get_each_write_once_and_alone_keep_nothing() {
     for is_for_reports in [false, true] {
         let recorder = recorder(BUDGET).0;
-        let [open, closed] = ["open", "closed"].map(|id| recorder.open(id, is_for_reports));
+        let [open, closed] =
+            ["open", "closed"].map(|id| recorder.open(id, ADDRESS, is_for_reports));
         for (session, client) in [(&open, "a"), (&open, "b"), (&open, "a"), (&closed, "c")] {
             session.write(&"t".into(), client, 2, TICK);
         }

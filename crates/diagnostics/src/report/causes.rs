@@ -100,6 +100,18 @@ fn departed(group: &Group, departure: &Departure) -> String {
     }
 }
 
+/// Returns the `max.poll.interval.ms` of the last member that has gone, if all signs say that it exceeded that.
+pub fn exceeded_poll_interval(group: &Group) -> Option<i64> {
+    let departure = group.departure.as_ref()?;
+    let contact = departure.contact?;
+    match departure.exit {
+        Exit::TooSlow => contact.rebalance_timeout_ms,
+        Exit::Left => overrun_interval(group, departure),
+        Exit::SessionExpired if contact.closed.is_some_and(|it| it <= departure.time) => None,
+        Exit::SessionExpired => interval_before(contact, contact.last_request + HEARTBEAT_MS),
+    }
+}
+
 /// Why the session of a member has ended.
 fn expired(departure: &Departure) -> String {
     let Some(contact) = departure.contact else { return "its heartbeats had stopped.".to_owned() };

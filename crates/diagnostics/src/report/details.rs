@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::causes::exceeded_poll_interval;
 use super::readers::{AllReaders, Readers, fetched};
 use super::state::{Group, MessageKind, PartitionName, Transaction};
 use super::text::{Facts, topics};
@@ -60,6 +61,7 @@ fn group(facts: &Facts<'_>, group: &Group, readers: &AllReaders<'_>) -> Value {
         "name": group.name,
         "state": group.state,
         "member_count": group.members.len(),
+        "exceeded_poll_interval_ms": exceeded_poll_interval(group),
         "unread": lags.iter().map(|it| it.1).sum::<Option<i64>>().filter(|_| !lags.is_empty()),
         "partitions": Value::from_iter(lags.iter().map(partition)),
     })

@@ -232,7 +232,9 @@ fn the_poll_interval_is_blamed_only_with_evidence() {
             Some(Contact { rebalance_timeout_ms: Some(6000), closed, ..Contact::default() });
         let departure = Some(Departure { exit, time, contact, ..Departure::default() });
         let group = Group { now: 20_000, departure, ..Group::default() };
-        causes::of(&group, None, 0).unwrap().contains("max.poll.interval.ms")
+        let is_blamed = causes::of(&group, None, 0).unwrap().contains("max.poll.interval.ms");
+        assert_eq!(causes::exceeded_poll_interval(&group), is_blamed.then_some(6000));
+        is_blamed
     };
     assert!(is_blamed(Exit::TooSlow, 7000, Some(7001)));
     assert!(is_blamed(Exit::Left, 7000, None));

@@ -1,5 +1,6 @@
 //! Requests with partitions of topics, each of which can fail alone.
 
+use ottla_broker::faults::recent::Summary;
 use ottla_broker::faults::rule::Part;
 use ottla_protocol::messages::{
     add_partitions_to_txn_request as add_request, add_partitions_to_txn_response as add_response,
@@ -162,6 +163,10 @@ impl Target for requests::Produce {
 
     fn note_refusal(&self, context: &RequestContext<'_>) {
         produce::remember_first_batches(context, &self.topic_data);
+    }
+
+    fn note_settings(&self, summary: &mut Summary) {
+        summary.acks = Some(self.acks);
     }
 
     fn has_response(&self) -> bool {

@@ -3,6 +3,7 @@
 //! The session must see the request unchanged. So its partitions are read, which changes nothing, and
 //! the failed ones are replaced in the response. One with records stays pending for the next fetch.
 
+use ottla_broker::faults::recent::Summary;
 use ottla_broker::faults::rule::Part;
 use ottla_broker::fetch_sessions::session;
 use ottla_broker::fetch_sessions::session::{FINAL_EPOCH, INITIAL_EPOCH};
@@ -103,6 +104,10 @@ impl Target for FetchRequest {
         }
         // A fetch with an error does not wait.
         (!is_of_session(version, error)).then_some(Self { max_wait_ms: 0, ..self })
+    }
+
+    fn note_settings(&self, summary: &mut Summary) {
+        summary.reads_committed = Some(self.isolation_level == 1);
     }
 
     fn is_of_follower(&self) -> bool {

@@ -178,6 +178,7 @@ fn decide(
         entry.summary.note(part);
         note_request(&call.parts, context.api, part.topic);
     });
+    request.note_settings(&mut entry.summary);
     if !state.is_armed() {
         return Plan::Serve(None);
     }

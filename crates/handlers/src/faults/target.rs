@@ -4,6 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use ottla_broker::BrokerParts;
+use ottla_broker::faults::recent::Summary;
 use ottla_broker::faults::rule::Part;
 use ottla_config::keys;
 use ottla_network::Reply;
@@ -69,6 +70,9 @@ pub trait Target: ErrorResponse + Clone + Send + 'static {
     /// Lets the broker remember that it has refused all parts of this request.
     fn note_refusal(&self, _context: &RequestContext<'_>) {}
 
+    /// Notes the client's settings that the request shows.
+    fn note_settings(&self, _summary: &mut Summary) {}
+
     fn has_response(&self) -> bool {
         true
     }
@@ -92,6 +96,7 @@ pub enum Failure {
 /// A request of any API, so that the step is compiled once.
 pub trait Parsed: Send {
     fn for_each_part(&mut self, visit: &mut dyn FnMut(Part<'_>));
+    fn note_settings(&self, summary: &mut Summary);
     fn has_response(&self) -> bool;
     fn is_of_follower(&self) -> bool;
     /// With `is_served`, the caller carries out the whole request nevertheless.
@@ -116,6 +121,10 @@ impl<Q: Target> Parsed for Typed<Q> {
             visit(part);
             true
         });
+    }
+
+    fn note_settings(&self, summary: &mut Summary) {
+        self.request.note_settings(summary);
     }
 
     fn has_response(&self) -> bool {

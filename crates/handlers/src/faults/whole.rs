@@ -19,8 +19,16 @@ macro_rules! whole {
 }
 
 whole! {
-    JoinGroup SyncGroup Heartbeat LeaveGroup OffsetDelete ConsumerGroupHeartbeat ShareGroupHeartbeat
-    AlterShareGroupOffsets DeleteShareGroupOffsets StreamsGroupHeartbeat
+    JoinGroup SyncGroup Heartbeat ConsumerGroupHeartbeat ShareGroupHeartbeat StreamsGroupHeartbeat
+    => |request| Part {
+        group: Some(&request.group_id),
+        member: Some(&request.member_id),
+        ..Part::default()
+    }
+}
+
+whole! {
+    LeaveGroup OffsetDelete AlterShareGroupOffsets DeleteShareGroupOffsets
     StreamsGroupTopologyDescriptionUpdate
     => |request| Part { group: Some(&request.group_id), ..Part::default() }
 }

@@ -57,6 +57,7 @@ pub async fn handle(
     mut request: ProduceRequest,
 ) -> Outcome<ProduceResponse> {
     context.notes.summarize(|summary| {
+        summary.acks = Some(request.acks);
         let image = context.image();
         let named = request.topic_data.iter().filter(|it| !it.partition_data.is_empty());
         for name in named.filter_map(|it| topic_name(&image, context.api_version, it)) {

@@ -104,12 +104,16 @@ fn append(
     };
     let partition =
         context.authorize_hosted(Operation::Write, named, part.index, |name| !is_internal(name))?;
-    context.notes.summarize(|summary| match &partition {
-        Ok(partition) => summary.note_topic(&partition.name().topic),
-        Err(_) => {
-            if let Some(name) = topic_name(&context.image(), context.api_version, &topic) {
-                summary.note_topic(&name);
-            }
+    context.notes.summarize(|summary| {
+        summary.acks = Some(match acks {
+            Acks::None => 0,
+            Acks::Leader => 1,
+            Acks::All => -1,
+        });
+        if let Ok(partition) = &partition {
+            summary.note_topic(&partition.name().topic);
+        } else if let Some(name) = topic_name(&context.image(), context.api_version, &topic) {
+            summary.note_topic(&name);
         }
     });
     let hosted = || partition.clone().ok();
