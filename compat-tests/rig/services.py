@@ -6,8 +6,8 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -21,12 +21,21 @@ EXAMPLE = software.REPOSITORY / "examples/crash-test"
 PASS, FAIL, CANNOT_JUDGE = 0, 1, 3
 TIMEOUT_SECONDS = 1800
 
-KILLS = ("killed-before-first-commit", "killed-while-writing", "killed-before-commit", "killed-after-commit")
-WRITE_FAULTS = ("killed-while-writing", "write-refused", "write-timed-out")
+KILLS = ("killed-before-first-commit", "killed-while-writing", "killed-before-commit", "killed-after-commit", "killed-when-caught-up")
+REFUSALS = ("write-refused", "all-writes-refused")
+WRITE_FAULTS = ("acks", "killed-while-writing", *REFUSALS, "write-timed-out", "writes-failing")
+TWO_INSTANCES = ("scaled", "zombie")
 BAD_RECORDS = ("garbage-record", "empty-record", "tombstone")
 # These can end a service at any point of its work, because some services exit when their group or their broker is gone.
-INTERRUPTIONS = (*KILLS, "expelled", "stopped", "broker-away")
-FAULTS = (*KILLS, "write-refused", "write-timed-out", "expelled", "stopped", "broker-away", *BAD_RECORDS)
+INTERRUPTIONS = (*KILLS, "expelled", "stopped", "broker-away", *TWO_INSTANCES)
+CHECKS = ("acks", "isolation-level", "poll-interval")
+FAULTS = (*KILLS, *REFUSALS, "write-timed-out", "writes-failing", "expelled", "stopped", "broker-away", *BAD_RECORDS, *TWO_INSTANCES)
+
+ORDERS = {"orders": (EXAMPLE / "orders.jsonl").read_text()}
+# Each customer has an order in each wave.
+REGULARS = {"orders": "".join(json.dumps({"key": f"c{number % 9}", "value": {"order": number + 1, "cents": 100 + number * number}}) + "\n" for number in range(36))}
+# These are plain values, without keys.
+HALVES = {topic: "".join(json.dumps({"order": number, "cents": cents + number}) + "\n" for number in range(1, 37)) for topic, cents in (("orders", 1000), ("shipments", 200))}
 
 # Builds a service, and returns its command.
 Build = Callable[[], list[Any]]
@@ -43,14 +52,20 @@ class Service:
     not_applicable: Sequence[str] = ()
     # A pattern for the reason why it cannot be judged.
     reason: str = ""
+    # A pattern for the advice that each fault of `must_fail` gives.
+    fix: str = ""
+    # The faults that the service is about. Without any, it gets all.
+    only: Sequence[str] = ()
+    # The text of each topic's input file.
+    inputs: Mapping[str, str] = field(default_factory=ORDERS.copy)
 
 
-def python(name: str, packages: Sequence[str] = CONFLUENT) -> Build:
-    return software.python(SOURCES / name, *packages)
+def python(name: str, *arguments: str, packages: Sequence[str] = CONFLUENT) -> Build:
+    return with_arguments(software.python(SOURCES / name, *packages), *arguments)
 
 
-def node(name: str) -> Build:
-    return software.node(SOURCES / name, *KAFKAJS)
+def node(name: str, *arguments: str) -> Build:
+    return with_arguments(software.node(SOURCES / name, *KAFKAJS), *arguments)
 
 
 def java(name: str, *arguments: str) -> Build:
@@ -62,56 +77,100 @@ def go(name: str) -> Build:
 
 
 def unjudgeable(flaw: str) -> Build:
-    return with_arguments(python("unjudgeable.py"), flaw)
+    return python("unjudgeable.py", flaw)
 
 
 def sql(*statements: str) -> str:
     return shlex.join([sys.executable, str(SOURCES / "sql.py"), *statements])
 
 
-def payments(columns: str) -> list[str]:
+def payments(columns: str, selected: str = "*") -> list[str]:
     """The options for a service whose results are the rows of a table."""
-    return ["--results", sql("SELECT * FROM payments"), "--before-each", sql("DROP TABLE IF EXISTS payments", f"CREATE TABLE payments ({columns})")]
+    return ["--results", sql(f"SELECT {selected} FROM payments"), "--before-each", sql("DROP TABLE IF EXISTS payments", f"CREATE TABLE payments ({columns})")]
 
 
 UNIQUE_IDS = "id INTEGER PRIMARY KEY, cents INTEGER"
 NEW_DATABASE = ["--before-each", "rm -f service.db service.db-journal"]
 DATABASE_AWAY = ["--database-down", sql("ALTER TABLE payments RENAME TO away"), "--database-up", sql("ALTER TABLE away RENAME TO payments")]
 NEVER_EMPTIED = ["--results", sql("SELECT * FROM payments"), "--before-each", sql(f"CREATE TABLE IF NOT EXISTS payments ({UNIQUE_IDS})")]
+BALANCES = payments("id TEXT PRIMARY KEY, cents INTEGER, position INTEGER", "id, cents")
+WITHOUT_METRICS = ["--ignore-topic", "metrics"]
+BATCHES = software.python(EXAMPLE / "batches.py", *CONFLUENT)
+
+
+def counting(column: str) -> list[str]:
+    return payments(f"{UNIQUE_IDS}, {column} INTEGER", f"id, cents, {column}")
+
 
 SERVICES = {
     "billing-fixed": Service(software.python(EXAMPLE / "billing_fixed.py", *CONFLUENT), PASS),
     "transactional": Service(python("transactional.py"), PASS),
-    "outbox": Service(python("outbox.py", KAFKA_PYTHON), PASS, NEW_DATABASE),
-    "upsert": Service(python("upsert.py", AIOKAFKA), PASS, [*payments(UNIQUE_IDS), *DATABASE_AWAY], not_applicable=WRITE_FAULTS),
+    "outbox": Service(python("outbox.py", packages=KAFKA_PYTHON), PASS, [*NEW_DATABASE, "--idempotent"]),
+    "upsert": Service(python("upsert.py", packages=AIOKAFKA), PASS, [*payments(UNIQUE_IDS), *DATABASE_AWAY], not_applicable=WRITE_FAULTS),
     "stored-offsets": Service(python("stored_offsets.py"), PASS),
     "numbered": Service(node("numbered.js"), PASS),
     "dead-letters": Service(java("DeadLetters.java"), PASS),
     "totals-exactly-once": Service(java("Totals.java", "exactly_once_v2"), PASS),
     "fan-out": Service(go("fan-out"), PASS),
     "marked-offsets": Service(go("marked-offsets"), PASS),
+    "batches-fixed": Service(with_arguments(BATCHES, "--fixed"), PASS, only=TWO_INSTANCES),
+    **{f"balances-{kind}": Service(python("balances.py", kind), PASS, BALANCES, only=TWO_INSTANCES, inputs=REGULARS)
+       for kind in ("cooperative", "kip-848", "static")},
+    "fenced": Service(go("fenced"), PASS, only=["isolation-level", *TWO_INSTANCES]),
+    "listening": Service(node("listening.js"), PASS, ["--port-env", "METRICS_PORT"], only=TWO_INSTANCES),
+    "locks-alone": Service(unjudgeable("locks"), PASS, ["--instances", "1"], only=["expelled"]),
+    "workers": Service(go("workers"), PASS, ["--ordered"], only=["order", "killed-when-caught-up"], inputs=REGULARS),
+    "join-in-table": Service(python("join.py", "table"), PASS, NEW_DATABASE, only=["killed-with-input-ahead"], inputs=HALVES),
+    "join-uncommitted": Service(python("join.py", "uncommitted"), PASS, only=["killed-with-input-ahead"], inputs=HALVES),
+    "pipelined": Service(python("pipelined.py", "enable.idempotence=true"), PASS, [*WITHOUT_METRICS, "--ordered"],
+                         only=["acks", "order", "write-overtaken"], inputs=REGULARS),
+    "long-backoff": Service(python("retrying.py", "waits"), PASS, only=["writes-failing"]),
+    "pausing": Service(python("slow.py", "consumer", "pauses"), PASS, only=["poll-interval"]),
+    "attempts": Service(node("counting.js", "attempts"), PASS, counting("attempts"), only=["killed-before-commit"]),
+    "accepted": Service(node("logged_failure.js"), PASS, ["--accept", "write-refused"], must_fail=["write-refused"], only=["acks", "write-refused"]),
 
     "billing": Service(software.python(EXAMPLE / "billing.py", *CONFLUENT), FAIL,
-                       must_fail=["killed-while-writing", "write-refused", *BAD_RECORDS], may_fail=["killed-after-commit", "stopped"]),
-    "seen-too-early": Service(python("seen_too_early.py", KAFKA_PYTHON), FAIL, NEW_DATABASE,
-                              must_fail=["killed-while-writing", "write-refused"], may_fail=INTERRUPTIONS),
-    "endless-commit": Service(python("endless_commit.py"), FAIL, must_fail=["expelled"], may_fail=["broker-away"]),
-    "logged-failure": Service(node("logged_failure.js"), FAIL, must_fail=["write-refused"], may_fail=["killed-while-writing", "broker-away"]),
+                       must_fail=["killed-while-writing", *REFUSALS, *BAD_RECORDS], may_fail=["killed-after-commit", "killed-when-caught-up", "stopped"]),
+    "seen-too-early": Service(python("seen_too_early.py", packages=KAFKA_PYTHON), FAIL, NEW_DATABASE,
+                              must_fail=["killed-while-writing", *REFUSALS], may_fail=INTERRUPTIONS),
+    "endless-commit": Service(python("endless_commit.py"), FAIL, must_fail=["expelled", "zombie"], may_fail=["broker-away", "scaled"]),
+    "logged-failure": Service(node("logged_failure.js"), FAIL, must_fail=REFUSALS, may_fail=["killed-while-writing", "writes-failing", "broker-away"]),
     "double-insert": Service(node("double_insert.js"), FAIL, payments("id INTEGER, cents INTEGER"),
                              must_fail=["killed-before-first-commit", "killed-before-commit"], may_fail=INTERRUPTIONS, not_applicable=WRITE_FAULTS),
     "trusting": Service(node("trusting.js"), FAIL, must_fail=BAD_RECORDS),
     "early-commit": Service(java("EarlyCommit.java"), FAIL,
-                            must_fail=["killed-while-writing", "write-refused"], may_fail=["killed-after-commit", "stopped"]),
+                            must_fail=["killed-while-writing", *REFUSALS], may_fail=["killed-after-commit", "killed-when-caught-up", "stopped"]),
     "totals-at-least-once": Service(java("Totals.java", "at_least_once"), FAIL,
-                                    must_fail=["killed-before-commit"], may_fail=[*INTERRUPTIONS, "write-refused"]),
+                                    must_fail=["killed-before-commit"], may_fail=[*INTERRUPTIONS, *REFUSALS]),
     "starts-at-latest": Service(go("starts-at-latest"), FAIL, must_fail=["killed-before-first-commit"]),
-    "buffered": Service(go("buffered"), FAIL, must_fail=["killed-after-commit", "killed-while-writing"], may_fail=INTERRUPTIONS),
+    "buffered": Service(go("buffered"), FAIL, must_fail=["killed-after-commit", "killed-when-caught-up", "killed-while-writing"], may_fail=INTERRUPTIONS),
+    "batches": Service(BATCHES, FAIL, must_fail=["scaled"], only=["scaled"], fix="revoked"),
+    "stale-cache": Service(python("balances.py", "kip-848", "keeps-cache"), FAIL, BALANCES, must_fail=["scaled"], only=["scaled"], inputs=REGULARS, fix="load it again"),
+    "overwrites": Service(python("balances.py", "static", "overwrites"), FAIL, BALANCES, must_fail=["zombie"], only=["zombie"], inputs=REGULARS, fix="refuse older"),
+    "unfenced": Service(go("unfenced"), FAIL, must_fail=["zombie"], only=["zombie"], fix="group metadata"),
+    "reads-uncommitted": Service(go("reads-uncommitted"), FAIL, must_fail=["isolation-level"], only=["isolation-level"]),
+    "workers-commit": Service(go("workers-commit"), FAIL, must_fail=["killed-when-caught-up"], only=["killed-when-caught-up"], fix="workers"),
+    "workers-mix-keys": Service(go("workers-mix-keys"), FAIL, ["--ordered"], must_fail=["order"], only=["order"], inputs=REGULARS),
+    "join-in-memory": Service(python("join.py", "memory"), FAIL, must_fail=["killed-with-input-ahead"], only=["killed-with-input-ahead"], inputs=HALVES, fix="partners"),
+    "overtaken": Service(python("pipelined.py"), FAIL, [*WITHOUT_METRICS, "--ordered"], must_fail=["write-overtaken"], may_fail=["order"],
+                         only=["write-overtaken"], inputs=REGULARS, fix="enable.idempotence"),
+    "acks-0": Service(python("pipelined.py", "acks=0"), FAIL, WITHOUT_METRICS, must_fail=["acks", "write-refused"], only=["acks", "write-refused"], fix="^Set acks=all"),
+    "acks-1": Service(python("pipelined.py", "acks=1"), FAIL, WITHOUT_METRICS, must_fail=["acks"], only=["acks"]),
+    "gives-up": Service(python("retrying.py", "drops"), FAIL, must_fail=["writes-failing"], only=["write-refused", "writes-failing"]),
+    "unchecked-audit": Service(node("unchecked.js", "audit"), FAIL, must_fail=["write-refused"], only=["write-refused"]),
+    "unchecked-dead-letters": Service(node("unchecked.js", "orders.dlt"), FAIL, must_fail=["all-writes-refused"], only=REFUSALS, fix="dead letter"),
+    **{f"slow-{protocol}": Service(python("slow.py", protocol), FAIL, must_fail=["poll-interval"], only=["poll-interval"]) for protocol in ("classic", "consumer")},
+    "charges": Service(node("counting.js", "charges"), FAIL, counting("charges"), must_fail=["killed-before-commit"], only=["killed-before-commit"]),
+    "not-idempotent": Service(python("transactional.py"), FAIL, ["--idempotent"], must_fail=["repeated-input"], only=["repeated-input"], fix="Transactions do not help"),
 
-    "never-connects": Service(unjudgeable("never-connects"), CANNOT_JUDGE, reason="connect"),
+    "never-connects": Service(unjudgeable("never-connects"), CANNOT_JUDGE, ["--start-timeout", "5s"], reason="has not connected.*--start-timeout"),
+    "tls": Service(unjudgeable("tls"), CANNOT_JUDGE, reason="handshake.*uses TLS"),
+    "locks": Service(unjudgeable("locks"), CANNOT_JUDGE, only=["expelled", *TWO_INSTANCES], reason="cannot run twice"),
+    "shared-id": Service(python("transactional.py", "billing"), CANNOT_JUDGE, only=["zombie"], reason="cannot run twice"),
     "exits": Service(unjudgeable("exits"), CANNOT_JUDGE, reason="exit"),
     "own-input": Service(unjudgeable("own-input"), CANNOT_JUDGE, reason="writes to .*input"),
     "new-group": Service(unjudgeable("new-group"), CANNOT_JUDGE, reason="group"),
-    "never-emptied": Service(python("upsert.py", AIOKAFKA), CANNOT_JUDGE, NEVER_EMPTIED, reason="--before-each"),
+    "never-emptied": Service(python("upsert.py", packages=AIOKAFKA), CANNOT_JUDGE, NEVER_EMPTIED, reason="--before-each"),
 }
 
 
@@ -122,18 +181,20 @@ class Outcome:
     seconds: float
 
 
-def crash_test(binary: Path, command: Sequence[Any], options: Sequence[str]) -> Outcome:
+def crash_test(binary: Path, command: Sequence[Any], options: Sequence[str], inputs: Mapping[str, str] = ORDERS) -> Outcome:
     """Tests a service on a free port, in an empty directory that also takes the data of failed runs."""
-    arguments = [binary, "crash-test", "--json", "--port", "0", "--input", f"orders={EXAMPLE / 'orders.jsonl'}", *options, "--", *command]
+    arguments = [binary, "crash-test", "--json", "--port", "0", *(f"--input={topic}={topic}.jsonl" for topic in inputs), *options, "--", *command]
     begun = time.monotonic()
-    with (tempfile.TemporaryDirectory() as directory,
-          subprocess.Popen(["env", f"TMPDIR={directory}", *arguments], cwd=directory, text=True,
-                           stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process):
-        try:
-            output, errors = process.communicate(timeout=TIMEOUT_SECONDS)
-        finally:
-            # SIGKILL would leave the service behind.
-            process.terminate()
+    with tempfile.TemporaryDirectory() as directory:
+        for topic, text in inputs.items():
+            Path(directory, f"{topic}.jsonl").write_text(text)
+        with subprocess.Popen(["env", f"TMPDIR={directory}", *arguments], cwd=directory, text=True,
+                              stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+            try:
+                output, errors = process.communicate(timeout=TIMEOUT_SECONDS)
+            finally:
+                # After SIGKILL, the service would still be ending while its directory is deleted.
+                process.terminate()
     if not output.startswith("{"):
         raise RuntimeError(f"it ended with {process.returncode} and no report\n{output}{errors}")
     return Outcome(process.returncode, json.loads(output), time.monotonic() - begun)

@@ -23,10 +23,11 @@ const AFTER_HELP: &str = "\
 Example: ottla crash-test --input orders=orders.jsonl -- python billing.py
 
 The service runs twice without faults, and then once for each fault, each time with a new broker on
-localhost:9092. It gets the same environment variables as the command of `ottla run`.
+localhost:9092. It gets the same environment variables as the command of `ottla run`. Two faults
+start a second instance of it.
 
-The exit code is 0 if the service passes, 1 if it loses records, gives wrong results or gets stuck,
-2 for a usage error, and 3 if it cannot be judged.";
+The exit code is 0 if the service passes, 1 if it fails a fault or a check, 2 for a usage error, and 3
+if it cannot be judged.";
 
 /// These are the arguments of `ottla crash-test`.
 #[derive(Debug, Args)]

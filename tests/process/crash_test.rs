@@ -36,6 +36,10 @@ fn a_usage_error_starts_no_service_and_keeps_nothing() {
         (36, "--input a/b=orders.jsonl", "cannot be created"),
         (36, "--only write-refuse", "write-refused"),
         (36, "--only database-away", "needs --database-down"),
+        (36, "--only zombie --instances 1", "needs two instances"),
+        (36, "--only write-overtaken", "needs --ordered"),
+        (36, "--instances 2 --kill true", "cannot tell two instances apart"),
+        (36, "--port-env PORT=80", "only the name"),
         (36, "--seed missing", "missing"),
         (36, "--override log.dirs=data", "log.dirs"),
     ] {
@@ -52,6 +56,7 @@ fn a_service_that_does_nothing_does_not_pass() {
     for (options, script, reason) in [
         ("", "echo farewell", "never connected"),
         ("", "echo farewell; exit 7", "exited without a fault (exit status: 7)"),
+        ("--start-timeout 2s", "echo farewell; sleep 600", "raise --start-timeout"),
         ("--before-each false", "echo farewell", "--before-each has failed"),
     ] {
         let (directory, mut command) = crash_test(36, &format!("--json {options}"), script);
@@ -59,7 +64,7 @@ fn a_service_that_does_nothing_does_not_pass() {
         let report: serde_json::Value = serde_json::from_str(&done.out).unwrap();
         assert_eq!((done.code, report["verdict"].as_str()), (Some(3), Some("cannot-judge")));
         assert!(report["reason"].as_str().unwrap().contains(reason), "{report}");
-        assert_eq!(report["last_lines"][0] == "farewell", options.is_empty(), "{report}");
+        assert_eq!(report["last_lines"][0] == "farewell", !options.ends_with("false"), "{report}");
         assert_eq!(kept_runs(&directory), 1);
     }
 }
@@ -80,4 +85,29 @@ fn an_interruption_leaves_no_process_and_no_data() {
     assert_eq!(test.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
     assert_eq!(alive.read(&mut [0]).unwrap(), 0);
     assert_eq!(kept_runs(&directory), 0);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_killed_test_leaves_no_process_of_the_service_but_those_of_the_user() {
+    // The inner process has a session and an environment of its own, and its parent has ended.
+    let script = "(env -i setsid sleep 600 3> alive &); sleep 600";
+    let (directory, mut command) = crash_test(36, "--before-each ./database", script);
+    let path = |name: &str| directory.path().join(name);
+    let database = "printf '#!/bin/sh\\ncat < requests > answers &' > database; chmod +x database; mkfifo alive requests answers";
+    assert!(
+        Command::new("sh")
+            .args(["-c", database])
+            .current_dir(&directory)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let mut test = command.stderr(Stdio::null()).spawn().unwrap();
+    let mut alive = fs::File::open(path("alive")).unwrap();
+    test.kill().unwrap();
+    test.wait().unwrap();
+    assert_eq!(alive.read(&mut [0]).unwrap(), 0);
+    fs::write(path("requests"), "still there").unwrap();
+    assert_eq!(fs::read_to_string(path("answers")).unwrap(), "still there");
 }

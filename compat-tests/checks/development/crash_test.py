@@ -14,11 +14,12 @@ from pathlib import Path
 from typing import Any
 
 from rig import add_option, software
-from rig.services import CANNOT_JUDGE, FAIL, FAULTS, PASS, SERVICES, Outcome, Service, crash_test
+from rig.services import CANNOT_JUDGE, CHECKS, FAIL, FAULTS, PASS, SERVICES, Outcome, Service, crash_test
 from rig.steps import PASSED, Counts, isolated, require, total
 
 VERDICTS = {PASS: "pass", FAIL: "fail", CANNOT_JUDGE: "cannot-judge"}
-FAILURES = {"lost", "wrong", "duplicated", "stuck"}
+FAILURES = {"lost", "wrong", "duplicated", "out-of-order", "stuck", "unsafe"}
+OPTIONAL = {"--database-down": "database-away", "--idempotent": "repeated-input"}
 QUICK = {"billing": ["write-refused"], "billing-fixed": ["killed-while-writing", "write-refused", "garbage-record"]}
 # It also ends if the check is killed.
 BUSY_LOOP = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: pass"
@@ -29,6 +30,8 @@ def allowed_results(service: Service, fault: str) -> set[str]:
         return {"not-applicable"}
     if fault in service.must_fail:
         return FAILURES
+    if fault == "isolation-level" and not service.only:
+        return {"ok", "not-applicable"}
     return {"ok", *FAILURES} if fault in service.may_fail else {"ok"}
 
 
@@ -42,16 +45,20 @@ def mistakes(service: Service, faults: Sequence[str], outcome: Outcome) -> Itera
         return
     reported = {fault["id"]: fault for fault in outcome.report["faults"]}
     for fault in faults:
-        found, allowed = reported.get(fault, {"result": "missing", "summary": ""}), allowed_results(service, fault)
+        found, allowed = reported.get(fault, {"result": "missing", "summary": "", "evidence": []}), allowed_results(service, fault)
         if found["result"] not in allowed:
-            yield f"{fault} is {found['result']}, not {' or '.join(sorted(allowed))}: {found['summary']}"
+            yield f"{fault} is {found['result']}, not {' or '.join(sorted(allowed))}: {found['summary']}. {' '.join(found['evidence'])}"
+        elif fault in service.must_fail and not re.search(service.fix, found["fix"]):
+            yield f"{service.fix!r} is not in the advice for {fault}: {found['fix']}"
+    if service.must_fail and not outcome.report["report"]:
+        yield "there is no report.html"
 
 
 def judge(binary: Path, name: str, service: Service, command: Sequence[Any], only: Sequence[str] | None) -> Counts:
     counts: list[Counts] = []
     with isolated(name, counts):
-        outcome = crash_test(binary, command, [*service.options, *(["--only", ",".join(only)] if only else [])])
-        faults = only or [*FAULTS, *(["database-away"] if "--database-down" in service.options else [])]
+        outcome = crash_test(binary, command, [*service.options, *(["--only", ",".join(only)] if only else [])], service.inputs)
+        faults = only or [*CHECKS, *FAULTS, *(fault for option, fault in OPTIONAL.items() if option in service.options)]
         found = list(mistakes(service, faults, outcome))
         require(not found, "\n      ".join(found))
         counts.append(PASSED)
@@ -91,7 +98,7 @@ def run(arguments: argparse.Namespace) -> Counts:
     tests = []
     for name in chosen(arguments):
         with isolated(name, counts):
-            tests.append((name, SERVICES[name], SERVICES[name].build(), QUICK.get(name) if arguments.quick else None))
+            tests.append((name, SERVICES[name], SERVICES[name].build(), QUICK.get(name) if arguments.quick else SERVICES[name].only))
     with busy_processes(arguments.busy), ThreadPoolExecutor(arguments.jobs) as pool:
         counts += pool.map(lambda test: judge(binary, *test), tests * arguments.rounds)
     return total(counts)

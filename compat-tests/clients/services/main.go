@@ -40,6 +40,18 @@ func main() {
 		markOffsets(sarama.OffsetNewest)
 	case "buffered":
 		buffer()
+	case "workers":
+		work(true, true)
+	case "workers-commit":
+		work(false, false)
+	case "workers-mix-keys":
+		work(true, false)
+	case "fenced":
+		transact(true, sarama.ReadCommitted)
+	case "unfenced":
+		transact(false, sarama.ReadCommitted)
+	case "reads-uncommitted":
+		transact(true, sarama.ReadUncommitted)
 	default:
 		log.Fatalf("There is no service %q", os.Args[1])
 	}

@@ -1,11 +1,13 @@
-"""Correct: writes each invoice and its order's offset in one transaction."""
+"""Correct: writes each invoice and its order's offset in one transaction. An argument gives all instances the same transactional id."""
 
 import json
+import os
+import sys
 
 from common import BROKER, parse_order
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
-producer = Producer({"bootstrap.servers": BROKER, "transactional.id": "billing-1"})
+producer = Producer({"bootstrap.servers": BROKER, "transactional.id": sys.argv[1] if sys.argv[1:] else f"billing-{os.environ['OTTLA_INSTANCE']}"})
 producer.init_transactions()
 consumer = Consumer({"bootstrap.servers": BROKER, "group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False})
 consumer.subscribe(["orders"])

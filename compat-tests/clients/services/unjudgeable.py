@@ -1,7 +1,9 @@
-"""A service that cannot be judged. The argument says why: never-connects, exits, own-input or new-group."""
+"""A service that cannot be judged. The argument says why: never-connects, tls, exits, own-input, new-group or locks."""
 
+import fcntl
 import itertools
 import json
+import os
 import signal
 import sys
 import uuid
@@ -13,9 +15,12 @@ from confluent_kafka import Consumer, Producer
 if flaw == "never-connects":
     print("Waiting for a config file", flush=True)
     signal.pause()
+if flaw == "locks":
+    fcntl.flock(os.open("service.lock", os.O_CREAT), fcntl.LOCK_EX | fcntl.LOCK_NB)
 group = f"billing-{uuid.uuid4()}" if flaw == "new-group" else "billing"
 producer = Producer({"bootstrap.servers": BROKER})
-consumer = Consumer({"bootstrap.servers": BROKER, "group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False})
+consumer = Consumer({"bootstrap.servers": BROKER, "group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False,
+                     "security.protocol": "ssl" if flaw == "tls" else "plaintext"})
 consumer.subscribe(["orders"])
 for count in itertools.count():
     if flaw == "exits" and count == 5:

@@ -18,13 +18,14 @@ use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::Error;
+use crate::faults::Effect;
 use crate::input::InputRecord;
 
 /// Fault rules skip this client id, and the list of requests leaves it out.
 const CLIENT_ID: &str = "ottla-faults";
 const TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
-/// An input topic that the seed does not define gets this many partitions.
+/// An input topic that the seed does not define gets at least this many partitions.
 const PARTITIONS: i32 = 3;
 
 /// This is a running broker with fault injection.
@@ -41,6 +42,19 @@ pub struct Broker {
     pub variables: Vec<(String, String)>,
     /// Dropping this stops the broker.
     pub process: Box<dyn Any>,
+}
+
+/// A rule makes the requests of one API fail.
+#[derive(Clone, Copy, Debug)]
+pub struct Rule<'r> {
+    /// The name of the API, or `all`.
+    pub api: &'r str,
+    /// The topic that a request must have.
+    pub topic: Option<&'r str>,
+    /// What happens to the request.
+    pub effect: Effect,
+    /// True if it fires only once.
+    pub is_once: bool,
 }
 
 /// A `Control` has the connections to one broker.
@@ -78,18 +92,30 @@ impl Control {
         Ok(Self { client, producers: SortedMap::new(), runtime, broker })
     }
 
-    /// Returns a decoder for a topic's records, if the broker has a schema registry.
-    pub fn decoder(&self, topic: &str) -> Option<Decoder<'static>> {
+    /// Returns a client for the broker's schema registry, if it has one.
+    pub fn registry(&self) -> Option<RegistryClient<'static>> {
         let server = Server::parse(self.broker.registry.as_ref()?)?;
         let registry = RemoteRegistry::new(vec![server], Login::default(), None, None);
-        Some(Decoder::new(RegistryClient::remote(registry, TIMEOUT), topic, SystemClock::shared()))
+        Some(RegistryClient::remote(registry, TIMEOUT))
     }
 
-    /// Creates an input topic unless it exists, and returns its number of partitions.
-    pub fn ensure_topic(&mut self, name: &str) -> Result<i32, Error> {
+    /// Returns a decoder for a topic's records, if the broker has a schema registry.
+    pub fn decoder(&self, topic: &str) -> Option<Decoder<'static>> {
+        Some(Decoder::new(self.registry()?, topic, SystemClock::shared()))
+    }
+
+    /// Returns the producer for a topic of [`Self::ensure_topic`].
+    pub fn producer(&mut self, topic: &str) -> Result<&mut Producer<()>, Error> {
+        self.producers
+            .get_mut(topic)
+            .ok_or_else(|| Error::Failed(format!("There is no input topic {topic}.")))
+    }
+
+    /// Creates an input topic with at least this many partitions, unless it exists.
+    pub fn ensure_topic(&mut self, name: &str, partitions: i32) -> Result<(), Error> {
         let topic = CreatableTopic {
             name: name.into(),
-            num_partitions: PARTITIONS,
+            num_partitions: partitions.max(PARTITIONS),
             replication_factor: -1,
             ..Default::default()
         };
@@ -113,9 +139,8 @@ impl Control {
         };
         let mut producer = Producer::new(self.client.fork(), name, settings)?;
         producer.connect()?;
-        let partitions = producer.partition_count();
         self.producers.insert(name.to_owned(), producer);
-        Ok(partitions)
+        Ok(())
     }
 
     /// Writes records to topics of [`Self::ensure_topic`], and returns when the broker has them.
@@ -196,8 +221,17 @@ impl Control {
     }
 
     /// Adds a fault rule, and returns its id.
-    pub fn add_rule(&self, rule: &Value) -> Result<u64, Error> {
-        Ok(self.call(Method::POST, "rules", Some(rule))?["id"].as_u64().unwrap_or_default())
+    pub fn add_rule(&self, rule: Rule<'_>) -> Result<u64, Error> {
+        let (effect, error, delay_ms) = match rule.effect {
+            Effect::Hold => ("hold", None, None),
+            Effect::Disconnect => ("disconnect", None, None),
+            Effect::Delay(delay) => ("delay", None, Some(delay.as_millis() as u64)),
+            Effect::Error(error) => ("error", Some(error.name()), None),
+            Effect::ErrorAfter(error) => ("error_after", Some(error.name()), None),
+        };
+        let times = rule.is_once.then_some(1);
+        let fields = json!({ "api": rule.api, "topic": rule.topic, "effect": effect, "error": error, "delay_ms": delay_ms, "times": times });
+        Ok(self.call(Method::POST, "rules", Some(&fields))?["id"].as_u64().unwrap_or_default())
     }
 
     /// Returns how often the current rules have fired.
@@ -216,9 +250,9 @@ impl Control {
         self.call(Method::DELETE, "rules", None).map(drop)
     }
 
-    /// Ends the sessions of a group's members. Returns false if it has none.
-    pub fn expire_members(&self, group: &str) -> Result<bool, Error> {
-        self.act("expire-member", &json!({ "group": group }))
+    /// Ends the session of one member of a group, or of all. Returns false if there is none.
+    pub fn expire_members(&self, group: &str, member: Option<&str>) -> Result<bool, Error> {
+        self.act("expire-member", &json!({ "group": group, "member": member }))
     }
 
     /// Aborts a transaction as its timeout would, unless it has ended.
@@ -232,6 +266,26 @@ impl Control {
             (StatusCode::NOT_FOUND | StatusCode::CONFLICT, _) => Ok(false),
             (_, json) => Err(refused(action, &json)),
         }
+    }
+
+    /// Returns the broker's hint about a client that uses TLS or SASL on the wrong listener, if it has one.
+    pub fn mismatch(&self) -> Option<String> {
+        let (_, response) = self.send(Method::GET, "/hints", None).ok()?;
+        let mut hints = response["hints"].as_array()?.iter();
+        let hint = hints.find(|it| it["kind"] == "tls" || it["kind"] == "sasl")?;
+        hint["text"].as_str().map(str::to_owned)
+    }
+
+    /// Returns a group from which a consumer has dropped out, and the `max.poll.interval.ms` that it has exceeded.
+    pub fn late_poll(&self) -> Result<Option<(String, i64)>, Error> {
+        let report = match self.send(Method::GET, "/report?details=true", None)? {
+            (StatusCode::OK, report) => report,
+            (_, json) => return Err(refused("report", &json)),
+        };
+        let late = |group: &Value| {
+            Some((group["name"].as_str()?.to_owned(), group["exceeded_poll_interval_ms"].as_i64()?))
+        };
+        Ok(report["groups"].as_array().into_iter().flatten().find_map(late))
     }
 
     /// Waits a few seconds at most until a group's consumers know where they start to read a topic.

@@ -1,4 +1,8 @@
-//! The table of faults. `[P]`
+//! The table of faults and checks. `[P]`
+
+use std::time::Duration;
+
+use ottla_protocol::ErrorCode;
 
 use crate::profile::Profile;
 
@@ -28,49 +32,128 @@ pub enum BadRecord {
     Tombstone,
 }
 
+/// An effect is what a fault rule does to a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// The request waits until the rule is removed.
+    Hold,
+    /// Its connection is closed.
+    Disconnect,
+    /// It is carried out, and its response waits.
+    Delay(Duration),
+    /// It is refused.
+    Error(ErrorCode),
+    /// It is carried out, and gets an error all the same.
+    ErrorAfter(ErrorCode),
+}
+
+/// A check judges the runs without faults, and has no run of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Check {
+    /// The results are written with `acks=all`.
+    Acks,
+    /// The input is read with `read_committed`.
+    IsolationLevel,
+    /// No consumer exceeds its `max.poll.interval.ms`.
+    PollInterval,
+    /// The results of each key have the same order in both runs.
+    Order,
+}
+
 /// An action is what a fault does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
+    /// The requests of the runs without faults are judged.
+    Check(Check),
     /// The service gets SIGKILL, and is restarted.
     Kill(Moment),
+    /// The service is killed and restarted each time that it has committed a whole wave.
+    KillWhenCaughtUp,
+    /// One input topic gets all its records before the others get their next ones.
+    FeedAhead {
+        /// True if the service is killed in between.
+        kills: bool,
+    },
     /// The service gets SIGTERM in the middle of a batch, and is restarted.
     Stop,
     /// The service's sessions expire in the middle of a batch.
     Expel,
-    /// One write to each output topic gets a fault rule's effect with this error.
-    FailWrite {
-        /// The rule's effect.
-        effect: &'static str,
-        /// The rule's error.
-        error: &'static str,
-    },
+    /// One write to each of the run's output topics gets this effect.
+    FailWrite(Effect),
+    /// Every write gets this error for a while.
+    FailAllWrites(ErrorCode),
+    /// The first of several waiting writes has to be retried.
+    RetryFirstWrite,
     /// The broker serves no request for a second.
     BrokerAway,
     /// The user's commands stop and start the database.
     DatabaseAway,
     /// The input gets one more record.
     Insert(BadRecord),
+    /// Each wave of the input arrives twice.
+    RepeatInput,
+    /// A second instance starts and stops again.
+    Scale,
+    /// The first instance freezes, is replaced by a second one, and wakes up.
+    Zombie,
+    /// Two instances share the work, and nothing else happens.
+    RunTwo,
 }
 
-/// A fault is one run of a crash test.
+impl Action {
+    /// Returns true if a second instance runs.
+    pub fn needs_two(self) -> bool {
+        matches!(self, Self::Scale | Self::Zombie | Self::RunTwo)
+    }
+}
+
+/// A fault is one row in the results of a crash test.
 #[derive(Debug)]
 pub struct Fault {
-    /// The name for `--only`, `--skip` and JSON.
+    /// The name for `--only`, `--skip`, `--accept` and JSON.
     pub id: &'static str,
     /// The name in the table of results.
     pub name: &'static str,
     /// What happens to the service.
     pub action: Action,
-    /// The usual fix if the service loses records.
+    /// The usual fix if the service loses records, and the evidence suggests no other.
     pub fix: &'static str,
 }
 
-const COMMIT_LAST: &str =
-    "Commit an offset only after the record's results are safe, and turn off enable.auto.commit.";
+/// Every client retries a write that gets this error.
+pub const RETRIABLE: ErrorCode = ErrorCode::NotEnoughReplicas;
+/// No client retries this error. An authorization error would stick in librdkafka.
+const REFUSAL: ErrorCode = ErrorCode::InvalidRecord;
+
+const COMMIT_LAST: &str = "Commit an offset only after the record's results are safe.";
 const HANDLE_BAD_RECORDS: &str = "Catch the error for each record, write the record to a dead letter topic or skip it, and go on.";
 
-/// These are all faults, in the order in which they run.
-pub const FAULTS: [Fault; 13] = [
+/// These are all checks and faults, in the order in which they run.
+pub const FAULTS: &[Fault] = &[
+    Fault {
+        id: "acks",
+        name: "acks of the writes",
+        action: Action::Check(Check::Acks),
+        fix: "Set acks=all.",
+    },
+    Fault {
+        id: "isolation-level",
+        name: "isolation level",
+        action: Action::Check(Check::IsolationLevel),
+        fix: "Set isolation.level=read_committed.",
+    },
+    Fault {
+        id: "poll-interval",
+        name: "time between polls",
+        action: Action::Check(Check::PollInterval),
+        fix: "Raise max.poll.interval.ms, take fewer records with each poll, or pause the partitions and keep polling during long work.",
+    },
+    Fault {
+        id: "order",
+        name: "order without faults",
+        action: Action::Check(Check::Order),
+        fix: "Process the records of a key one after the other, and write them to one partition.",
+    },
     Fault {
         id: "killed-before-first-commit",
         name: "killed before first commit",
@@ -81,31 +164,60 @@ pub const FAULTS: [Fault; 13] = [
         id: "killed-while-writing",
         name: "killed while writing",
         action: Action::Kill(Moment::DuringWrite),
-        fix: "Commit, or mark a record as seen, only after its writes are acknowledged, and turn off enable.auto.commit.",
+        fix: "Commit an offset only after the record's writes are acknowledged.",
     },
     Fault {
         id: "killed-before-commit",
         name: "killed before a commit",
         action: Action::Kill(Moment::BeforeCommit),
-        fix: "Mark a record as seen only after its results are safe.",
+        fix: COMMIT_LAST,
     },
     Fault {
         id: "killed-after-commit",
         name: "killed after a commit",
         action: Action::Kill(Moment::AfterCommit),
-        fix: "Flush buffered results before you commit, and turn off enable.auto.commit.",
+        fix: "Flush buffered results before you commit.",
+    },
+    Fault {
+        id: "killed-when-caught-up",
+        name: "killed when caught up",
+        action: Action::KillWhenCaughtUp,
+        fix: "Commit an offset only when the results of all records before it are safe, including those in workers and buffers.",
+    },
+    Fault {
+        id: "killed-with-input-ahead",
+        name: "killed with one input ahead",
+        action: Action::FeedAhead { kills: true },
+        fix: "Keep the records that wait for their partners in a store that survives a restart, or do not commit them yet.",
     },
     Fault {
         id: "write-refused",
         name: "write refused",
-        // An authorization error would stick in librdkafka.
-        action: Action::FailWrite { effect: "error", error: "INVALID_RECORD" },
+        action: Action::FailWrite(Effect::Error(REFUSAL)),
         fix: "Check the result of every write. If one fails, retry it, write the record to a dead letter topic, or exit without committing.",
+    },
+    Fault {
+        id: "all-writes-refused",
+        name: "all writes refused",
+        action: Action::FailAllWrites(REFUSAL),
+        fix: "Check the result of every write, also to a dead letter topic. If that fails too, retry or exit without committing.",
     },
     Fault {
         id: "write-timed-out",
         name: "write timed out",
-        action: Action::FailWrite { effect: "error_after", error: "REQUEST_TIMED_OUT" },
+        action: Action::FailWrite(Effect::ErrorAfter(ErrorCode::RequestTimedOut)),
+        fix: "Let the producer retry, with enable.idempotence=true.",
+    },
+    Fault {
+        id: "writes-failing",
+        name: "writes failing for a while",
+        action: Action::FailAllWrites(RETRIABLE),
+        fix: "When the retries of a write are used up, exit without committing. Do not drop the record.",
+    },
+    Fault {
+        id: "write-overtaken",
+        name: "write overtaken",
+        action: Action::RetryFirstWrite,
         fix: "Let the producer retry, with enable.idempotence=true.",
     },
     Fault {
@@ -124,7 +236,7 @@ pub const FAULTS: [Fault; 13] = [
         id: "broker-away",
         name: "broker away",
         action: Action::BrokerAway,
-        fix: "Let the producer retry, with acks=all, and commit only after the writes are acknowledged.",
+        fix: "Let the producer retry, and commit only after the writes are acknowledged.",
     },
     Fault {
         id: "garbage-record",
@@ -145,32 +257,70 @@ pub const FAULTS: [Fault; 13] = [
         fix: HANDLE_BAD_RECORDS,
     },
     Fault {
+        id: "repeated-input",
+        name: "repeated input",
+        action: Action::RepeatInput,
+        fix: "Recognize a repeated record by an id in it, and skip it. Transactions do not help, because its offset is new.",
+    },
+    Fault {
         id: "database-away",
         name: "database away",
         action: Action::DatabaseAway,
         fix: "If the database fails, retry or exit without committing. Do not log the error and go on.",
     },
+    Fault {
+        id: "scaled",
+        name: "scaled up and down",
+        action: Action::Scale,
+        fix: "When partitions are revoked, finish their records before you commit, or drop them without committing.",
+    },
+    Fault { id: "zombie", name: "zombie instance", action: Action::Zombie, fix: COMMIT_LAST },
 ];
 
 impl Fault {
     /// Returns the reason why this fault cannot apply to a service, if there is one.
     pub fn why_not(&self, profile: &Profile, has_json_input: bool) -> Option<&'static str> {
         match self.action {
-            Action::Kill(Moment::DuringWrite) | Action::FailWrite { .. }
+            Action::Kill(Moment::DuringWrite)
+            | Action::FailWrite(_)
+            | Action::FailAllWrites(_)
+            | Action::RetryFirstWrite
+            | Action::Check(Check::Acks)
                 if profile.written.is_empty() =>
             {
                 Some("the service writes to no topic")
             }
-            Action::Kill(Moment::BeforeCommit | Moment::AfterCommit)
+            Action::Kill(Moment::BeforeCommit | Moment::AfterCommit) | Action::KillWhenCaughtUp
                 if profile.committed.is_empty() =>
             {
                 Some("the service commits no offsets")
             }
-            Action::Expel if profile.member_of.is_empty() => Some("the service joins no group"),
+            Action::Expel | Action::Scale | Action::Zombie | Action::Check(Check::PollInterval)
+                if profile.member_of.is_empty() =>
+            {
+                Some("the service joins no group")
+            }
+            Action::Check(Check::IsolationLevel) if !profile.is_exactly_once() => {
+                Some("the service uses no transactions")
+            }
             Action::Insert(BadRecord::Empty) if !has_json_input => {
                 Some("the input is not plain JSON")
             }
             _ => None,
         }
+    }
+
+    /// Returns the topic of each run that this fault needs. One topic's failure could hide another's.
+    pub fn topics<'t>(&self, written: &'t [String], inputs: &'t [String]) -> Vec<Option<&'t str>> {
+        match self.action {
+            Action::FailWrite(Effect::Error(_)) => written.iter().map(|it| Some(&**it)).collect(),
+            Action::FeedAhead { .. } => inputs.iter().map(|it| Some(&**it)).collect(),
+            _ => vec![None],
+        }
+    }
+
+    /// Returns true if it needs no run of its own.
+    pub fn is_check(&self) -> bool {
+        matches!(self.action, Action::Check(_))
     }
 }

@@ -1,25 +1,29 @@
 //! `ottla crash-test` finds out whether a service loses or duplicates records when something fails.
 //!
 //! ```text
-//! session ─▶ run (twice without faults, then once for each row of `faults`) ─▶ judge ─▶ report
+//! session ─▶ run (twice without faults, then for each row of `faults`) ─▶ judge, checks ─▶ report
 //!             ├─▶ control: feeds the input, and places fault rules over HTTP
-//!             ├─▶ watch: follows the service's requests, commits and records
-//!             └─▶ processes: the service, and the user's shell commands
+//!             ├─▶ watch: follows the service's requests, commits and records, and fills the timeline
+//!             └─▶ processes: the user's shell commands, and each instance of the service below its keeper
 //! ```
 //!
 //! Each run has a new broker, which does not know that a crash test is running. The judge is pure, and a
 //! profile of the service decides all waiting times. The rule throughout is that a doubt never ends in a pass.
 
+mod checks;
 mod control;
 mod faults;
 mod input;
 mod judge;
+mod keeper;
+mod logs;
 mod options;
 mod processes;
 mod profile;
 mod report;
 mod run;
 mod session;
+mod timeline;
 mod watch;
 
 use std::io;
@@ -52,6 +56,9 @@ pub enum Error {
     /// The service or a command of the user has done something that allows no verdict.
     #[error("{0}")]
     Unjudged(String),
+    /// The service cannot run twice, so no fault with two instances can be judged.
+    #[error("{0}")]
+    NotTwice(String),
     /// The broker or this computer has failed.
     #[error("{0}")]
     Failed(String),

@@ -9,7 +9,7 @@ use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
 use ottla_formats::units;
 
 use crate::Error;
-use crate::faults::{Action, FAULTS, Fault};
+use crate::faults::{Action, Check, FAULTS, Fault};
 use crate::judge::Mode;
 
 /// A signal to these programs does not reach the containers that they have started.
@@ -20,8 +20,8 @@ const CONTAINER_TOOLS: [&str; 6] =
 #[derive(Debug, Args)]
 #[group(skip)]
 pub struct Options {
-    /// Feed the records in this file to this topic; may be repeated. The lines are as in a seed.
-    #[arg(long = "input", value_name = "TOPIC=FILE", required = true, value_parser = topic_and_file)]
+    /// Feed the records in this file to this topic; may be repeated. The lines are values, or records as in a seed.
+    #[arg(long = "input", value_name = "TOPIC=FILE", required_unless_present = "keeper", value_parser = topic_and_file)]
     pub(crate) inputs: Vec<(String, PathBuf)>,
     /// Also compare the lines that this shell command prints, such as a database query.
     #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
@@ -32,12 +32,27 @@ pub struct Options {
     /// Fail on duplicates in a topic, even if the service uses no transactions.
     #[arg(long)]
     pub(crate) exactly_once: bool,
-    /// Run only these faults.
+    /// Fail if the results of a key are out of order.
+    #[arg(long)]
+    pub(crate) ordered: bool,
+    /// Also feed input records twice, and fail if anything is done twice.
+    #[arg(long)]
+    idempotent: bool,
+    /// Run at most this many instances of the service, 1 or 2. The default is 2, or 1 with --kill.
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..=2))]
+    instances: Option<u8>,
+    /// Give the second instance a free port in this environment variable too, as in PORT and SERVER_PORT; may be repeated.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = variable_name)]
+    pub(crate) port_env: Vec<String>,
+    /// Run only these faults and checks.
     #[arg(long, value_name = "FAULT,...", value_delimiter = ',', value_parser = fault_ids(), conflicts_with = "skip")]
     only: Vec<String>,
     /// Run all faults but these.
     #[arg(long, value_name = "FAULT,...", value_delimiter = ',', value_parser = fault_ids(), hide_possible_values = true)]
     skip: Vec<String>,
+    /// Run these faults and show their results, but do not fail for them.
+    #[arg(long, value_name = "FAULT,...", value_delimiter = ',', value_parser = fault_ids(), hide_possible_values = true)]
+    pub(crate) accept: Vec<String>,
     /// Print the verdict as one JSON object.
     #[arg(long)]
     pub(crate) json: bool,
@@ -51,8 +66,11 @@ pub struct Options {
     #[arg(long, value_name = "RECORDS")]
     pub(crate) compare: Option<Mode>,
     /// Wait this long for late results before calling them lost. By default, the runs without faults decide.
-    #[arg(long, value_name = "DURATION", value_parser = settle)]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) settle: Option<Duration>,
+    /// Give the service this long to start reading.
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "2m")]
+    pub(crate) start_timeout: Duration,
     /// Kill the service with this shell command, if a signal cannot reach it.
     #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) kill: Option<String>,
@@ -62,6 +80,9 @@ pub struct Options {
     /// Make the database available again with this shell command.
     #[arg(long, value_name = "COMMAND", requires = "database_down", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) database_up: Option<String>,
+    /// This process is the keeper of a service that another one tests.
+    #[arg(long, hide = true)]
+    pub(crate) keeper: bool,
     /// The service's program and its arguments.
     #[arg(required = true, trailing_var_arg = true)]
     pub(crate) command: Vec<OsString>,
@@ -80,7 +101,14 @@ fn topic_and_file(text: &str) -> Result<(String, PathBuf), &'static str> {
     }
 }
 
-fn settle(text: &str) -> Result<Duration, String> {
+fn variable_name(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() || text.contains('=') {
+        return Err("expected only the name of a variable, such as HTTP_PORT");
+    }
+    Ok(text.to_owned())
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
     let valid = Duration::from_millis(100)..=Duration::from_secs(3600);
     let duration = units::duration_or_seconds(text)?;
     valid.contains(&duration).then_some(duration).ok_or_else(|| "expected 100ms to 1h".to_owned())
@@ -96,24 +124,85 @@ impl Options {
                 "a signal to {tool} does not kill its containers. Name a command that does, such as --kill 'docker compose kill billing'"
             )));
         }
-        let is_in = |ids: &[String], fault: &Fault| ids.iter().any(|id| id == fault.id);
-        let mut chosen = Vec::new();
-        for fault in FAULTS.iter().filter(|fault| !is_in(&self.skip, fault)) {
-            let is_possible = fault.action != Action::DatabaseAway || self.database_down.is_some();
-            if is_in(&self.only, fault) && !is_possible {
-                return Err(Error::Usage(format!(
-                    "{} needs --database-down and --database-up",
-                    fault.id
-                )));
-            } else if is_possible && (self.only.is_empty() || is_in(&self.only, fault)) {
-                chosen.push(fault);
+        if self.instances == Some(2) && self.kill.is_some() {
+            return Err(Error::Usage(
+                "--kill cannot tell two instances apart; remove --instances 2".to_owned(),
+            ));
+        }
+        for fault in FAULTS.iter().filter(|it| is_in(&self.only, it)) {
+            if let Some(need) = self.unmet_need(fault) {
+                return Err(Error::Usage(format!("{} needs {need}", fault.id)));
             }
         }
+        let is_chosen =
+            |fault: &&Fault| !self.is_skipped(fault) && self.unmet_need(fault).is_none();
+        let chosen = Vec::from_iter(FAULTS.iter().filter(is_chosen));
         if chosen.is_empty() {
             return Err(Error::Usage("--skip leaves no fault to run".to_owned()));
         }
         Ok(chosen)
     }
+
+    fn is_skipped(&self, fault: &Fault) -> bool {
+        // A fault judges only the order of those keys that have one without faults.
+        let is_implied = fault.action == Action::Check(Check::Order);
+        is_in(&self.skip, fault)
+            || !self.only.is_empty() && !is_in(&self.only, fault) && !is_implied
+    }
+
+    /// Returns what the other options lack for a fault.
+    fn unmet_need(&self, fault: &Fault) -> Option<&'static str> {
+        match fault.action {
+            Action::DatabaseAway if self.database_down.is_none() => {
+                Some("--database-down and --database-up")
+            }
+            Action::Check(Check::Order) | Action::RetryFirstWrite if !self.ordered => {
+                Some("--ordered")
+            }
+            Action::RepeatInput if !self.idempotent => Some("--idempotent"),
+            Action::FeedAhead { .. } if self.inputs.iter().all(|it| it.0 == self.inputs[0].0) => {
+                Some("two topics in --input")
+            }
+            action if action.needs_two() && self.why_one_instance().is_some() => {
+                Some("two instances, and thus neither --instances 1 nor --kill")
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the reason why only one instance runs, if the options give one.
+    pub(crate) fn why_one_instance(&self) -> Option<&'static str> {
+        match (self.instances, &self.kill) {
+            (Some(1), _) => Some("--instances 1"),
+            (_, Some(_)) => Some("--kill implies one"),
+            _ => None,
+        }
+    }
+
+    /// Returns what a test with these options does not cover.
+    pub(crate) fn gaps(&self) -> Vec<String> {
+        let skipped =
+            FAULTS.iter().filter(|it| self.is_skipped(it) && self.unmet_need(it).is_none());
+        let skipped = Vec::from_iter(skipped.map(|it| it.id));
+        let gaps = [
+            Some("calls to other systems".to_owned()),
+            (self.results.is_some() && self.database_down.is_none())
+                .then(|| "a database outage (--database-down)".to_owned()),
+            self.why_one_instance().map(|reason| format!("two instances ({reason})")),
+            (!self.ordered).then(|| "order (--ordered)".to_owned()),
+            (!self.idempotent).then(|| "repeated input (--idempotent)".to_owned()),
+            (!skipped.is_empty()).then(|| match self.only.is_empty() {
+                true => format!("skipped faults ({})", skipped.join(", ")),
+                false => "the faults that --only leaves out".to_owned(),
+            }),
+        ];
+        gaps.into_iter().flatten().collect()
+    }
+}
+
+/// Returns true if a list of names has that of this fault.
+pub fn is_in(ids: &[String], fault: &Fault) -> bool {
+    ids.iter().any(|id| id == fault.id)
 }
 
 /// Returns the command that repeats a crash test with only one fault. `arguments` follow `crash-test`.

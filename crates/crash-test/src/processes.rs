@@ -1,9 +1,9 @@
 //! Starts and ends the service and the user's shell commands, each in a process group of its own.
 
-use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
-use std::path::Path;
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,8 +12,8 @@ use std::time::Duration;
 use ottla_system::sys::clock::{Clock, SystemClock};
 use ottla_system::sys::os::{ChildSignal, children};
 
-use crate::Error;
-use crate::judge::item::shortened;
+use crate::keeper::Processes;
+use crate::{Error, Options, logs};
 
 /// A shell command is killed after this time.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
@@ -23,8 +23,10 @@ const MAX_OUTPUT_BYTES: u64 = 64 << 20;
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 /// This is enough for `docker compose stop`.
 const CLEAN_UP_GRACE: Duration = Duration::from_secs(15);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
-const LAST_LINES: usize = 10;
+/// A process that is expected to end is looked at this often.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The second instance gets a free port in each of these variables.
+const PORT_VARIABLES: [&str; 2] = ["PORT", "SERVER_PORT"];
 
 /// A timer has the time since the crash test began, and knows whether the user has interrupted it.
 #[derive(Clone)]
@@ -59,8 +61,8 @@ impl Timer {
     }
 }
 
-/// A group is a child with the processes that it has started, as `npm start` does. Dropping it kills them all.
-pub struct Group(Option<Child>);
+/// A group is a shell with the processes that it has started. Dropping it kills them all.
+struct Group(Option<Child>);
 
 impl Group {
     fn start(command: &mut Command, stdout: &File, stderr: &File) -> io::Result<Self> {
@@ -69,26 +71,21 @@ impl Group {
     }
 
     /// Returns the child's exit status, if it has ended.
-    pub fn status(&mut self) -> io::Result<Option<ExitStatus>> {
+    fn status(&mut self) -> io::Result<Option<ExitStatus>> {
         self.0.as_mut().map_or(Ok(None), Child::try_wait)
     }
 
     /// Returns true if all processes have ended.
-    pub fn has_ended(&mut self) -> bool {
+    fn has_ended(&mut self) -> bool {
         self.status().is_ok() && self.0.as_ref().is_none_or(|it| !children::group_exists(it.id()))
-    }
-
-    /// Sends a signal to all processes that are left.
-    pub fn signal(&self, signal: ChildSignal) {
-        if let Some(child) = &self.0 {
-            let _ = children::signal_group(child.id(), signal);
-        }
     }
 }
 
 impl Drop for Group {
     fn drop(&mut self) {
-        self.signal(ChildSignal::Kill);
+        if let Some(child) = &self.0 {
+            let _ = children::signal_group(child.id(), ChildSignal::Kill);
+        }
         let timer = Timer::new(Arc::default());
         while !self.has_ended() && timer.now() < KILL_TIMEOUT {
             let _ = timer.pause(POLL_INTERVAL);
@@ -98,64 +95,102 @@ impl Drop for Group {
 
 /// A launcher starts the processes of one run, with the variables that lead to its broker.
 pub struct Launcher {
+    directory: PathBuf,
     variables: Vec<(String, String)>,
-    log: File,
+    /// Each instance that has been started has its log here.
+    logs: Vec<File>,
 }
 
 impl Launcher {
-    /// The service's output goes to `service.log` in the run's directory.
-    pub fn new(directory: &Path, mut variables: Vec<(String, String)>) -> io::Result<Self> {
-        // Kafka Streams keeps its state stores in Java's temporary directory, and would take those of the
-        // previous run for its own.
-        let temporary = directory.join("tmp");
-        std::fs::create_dir(&temporary)?;
-        let name = "JAVA_TOOL_OPTIONS";
-        let options = format!(
-            "-Djava.io.tmpdir=\"{}\" {}",
-            temporary.display(),
-            std::env::var(name).unwrap_or_default()
-        );
-        variables.push((name.to_owned(), options.trim_end().to_owned()));
-        let log = OpenOptions::new()
-            .create(true)
-            .read(true)
-            .append(true)
-            .open(directory.join("service.log"))?;
-        Ok(Self { variables, log })
+    /// The instances keep their output and their temporary files in the run's directory.
+    pub fn new(directory: &Path, variables: Vec<(String, String)>) -> io::Result<Self> {
+        let mut launcher = Self { directory: directory.to_owned(), variables, logs: Vec::new() };
+        launcher.add_instance()?;
+        Ok(launcher)
     }
 
-    /// Starts the service.
-    pub fn start(&self, words: &[OsString]) -> Result<Group, Error> {
-        let mut command = Command::new(&words[0]);
-        command.args(&words[1..]).envs(self.variables.clone());
-        Group::start(&mut command, &self.log, &self.log).map_err(|error| {
-            let program = words[0].to_string_lossy();
-            let advice = if program.contains([' ', '=']) {
-                ". No shell reads the command; for one, use `-- sh -c '…'`"
-            } else {
-                ""
-            };
-            Error::Usage(format!("cannot start {program:?}: {error}{advice}"))
+    /// Returns a path such as `tmp` for the first instance, and `tmp-2` for the second.
+    fn path(&self, name: &str, index: usize) -> PathBuf {
+        self.directory.join(if index == 0 {
+            name.to_owned()
+        } else {
+            format!("{name}-{}", index + 1)
         })
     }
 
-    /// Adds a line to the service's log, so that its reader sees what was done to the service.
-    pub fn note(&self, text: &str) {
-        let _ = (&self.log).write_all(format!("ottla: {text}\n").as_bytes());
+    fn add_instance(&mut self) -> io::Result<()> {
+        let index = self.logs.len();
+        std::fs::create_dir(self.path("tmp", index))?;
+        let log = self.path("service", index).with_extension("log");
+        self.logs.push(OpenOptions::new().create(true).read(true).append(true).open(log)?);
+        Ok(())
     }
 
-    /// Keeps the service's log from filling the disk.
-    pub fn limit_log(&self) -> io::Result<()> {
-        if self.log.metadata()?.len() > MAX_OUTPUT_BYTES {
-            self.log.set_len(0)?;
-            self.note("The earlier output has been dropped.");
+    /// Returns the variables of an instance. The user's shell commands get those of the first.
+    fn variables(&self, index: usize) -> Vec<(String, String)> {
+        // Kafka Streams keeps its state stores in Java's temporary directory, and would take those of the
+        // previous run or of the other instance for its own.
+        let temporary = self.path("tmp", index).display().to_string();
+        let java = std::env::var("JAVA_TOOL_OPTIONS").unwrap_or_default();
+        let own = [
+            ("OTTLA_INSTANCE", (index + 1).to_string()),
+            (
+                "JAVA_TOOL_OPTIONS",
+                format!("-Djava.io.tmpdir=\"{temporary}\" {java}").trim_end().to_owned(),
+            ),
+            ("TMPDIR", temporary),
+        ];
+        self.variables
+            .iter()
+            .cloned()
+            .chain(own.map(|(name, value)| (name.to_owned(), value)))
+            .collect()
+    }
+
+    /// Starts the instance of the service with this index.
+    pub fn start(&mut self, options: &Options, index: usize) -> Result<Processes, Error> {
+        if index == self.logs.len() {
+            self.add_instance()?;
+        }
+        let mut variables = self.variables(index);
+        if index > 0 {
+            // Services take ids from the host's name, and some bind it.
+            let is_taken = std::env::var("HOSTNAME").is_ok_and(|it| it == "localhost");
+            let host = if is_taken { "127.0.0.1" } else { "localhost" };
+            variables.push(("HOSTNAME".to_owned(), host.to_owned()));
+            let mut reserved = Vec::new();
+            for name in
+                PORT_VARIABLES.into_iter().chain(options.port_env.iter().map(String::as_str))
+            {
+                let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+                variables.push((name.to_owned(), socket.local_addr()?.port().to_string()));
+                reserved.push(socket);
+            }
+        }
+        Processes::start(&options.command, variables, &self.logs[index])
+    }
+
+    /// Adds a line to the logs, so that their reader sees what was done to the service.
+    pub fn note(&self, text: &str) {
+        for mut log in &self.logs {
+            let _ = log.write_all(format!("{}{text}\n", logs::NOTE_PREFIX).as_bytes());
+        }
+    }
+
+    /// Keeps the logs from filling the disk.
+    pub fn limit_logs(&self) -> io::Result<()> {
+        for mut log in &self.logs {
+            if log.metadata()?.len() > MAX_OUTPUT_BYTES {
+                log.set_len(0)?;
+                writeln!(log, "{}The earlier output has been dropped.", logs::NOTE_PREFIX)?;
+            }
         }
         Ok(())
     }
 
-    /// Returns the last lines of the service's log.
-    pub fn last_lines(&self) -> Vec<String> {
-        last_lines(&self.log).unwrap_or_default()
+    /// Returns the last lines of an instance's log.
+    pub fn last_lines(&self, index: usize) -> Vec<String> {
+        self.logs.get(index).and_then(|it| last_lines(it).ok()).unwrap_or_default()
     }
 
     /// Runs the shell command of an option. Returns its output, or else a sentence that says how it has failed.
@@ -189,7 +224,7 @@ impl Launcher {
         // A server that the command starts would keep a pipe open.
         let (mut stdout, stderr) = (tempfile::tempfile()?, tempfile::tempfile()?);
         let mut command = Command::new("sh");
-        command.args(["-c", text]).envs(self.variables.clone());
+        command.args(["-c", text]).envs(self.variables(0));
         let (mut group, start) = (Group::start(&mut command, &stdout, &stderr)?, timer.now());
         let status = loop {
             let status = group.status()?;
@@ -233,21 +268,9 @@ impl Launcher {
 }
 
 fn last_lines(mut file: &File) -> io::Result<Vec<String>> {
-    const TAIL_BYTES: u64 = 64 << 10;
+    const TAIL_BYTES: u64 = 1 << 20;
     let mut bytes = Vec::new();
     file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(TAIL_BYTES)))?;
     file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
-    let text = String::from_utf8_lossy(&bytes);
-    let is_of_ottla =
-        |line: &str| line.starts_with("ottla: ") || line.starts_with("Picked up JAVA_TOOL_OPTIONS");
-    // Java and Node print the frames after the message, and often more than ten of them.
-    let is_stack_frame =
-        |line: &str| ["\tat ", "\t... ", "    at "].iter().any(|it| line.starts_with(it));
-    let is_news =
-        |line: &&str| !line.trim().is_empty() && !is_of_ottla(line) && !is_stack_frame(line);
-    let lines = Vec::from_iter(text.lines().filter(is_news));
-    Ok(lines[lines.len().saturating_sub(LAST_LINES)..]
-        .iter()
-        .map(|it| shortened(&it.replace('\t', "    ")))
-        .collect())
+    Ok(logs::last_lines(&String::from_utf8_lossy(&bytes)))
 }

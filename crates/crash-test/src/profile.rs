@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
-use ottla_types::SortedSet;
+use ottla_types::{SortedMap, SortedSet};
 
 /// A service may be silent for this long in its first run. Kafka Streams commits every 30 seconds.
 pub const LONGEST_SILENCE: Duration = Duration::from_secs(40);
+/// A process that lives is called stuck only after this time, because it may be waiting to retry.
+pub const LONGEST_BACKOFF: Duration = Duration::from_secs(60);
+/// A service whose commits take this long probably makes them on a timer.
+const COMMIT_TIMER: Duration = Duration::from_millis(800);
 /// The results must be still for at least this long before any is called lost.
 const MIN_SETTLE: Duration = Duration::from_secs(4);
 /// Clients back off for up to 10 seconds, and may then have to join their group again.
@@ -32,6 +36,14 @@ pub struct Profile {
     pub written: Vec<String>,
     /// The topics that it writes only when it starts, whatever the input is.
     pub unrelated: Vec<String>,
+    /// True if it exits when it has read all its input.
+    pub exits_when_done: bool,
+    /// The compared topics that it writes with `acks` below `all`, each with the lowest value.
+    pub weak_acks: SortedMap<String, i64>,
+    /// The input topics that it reads with `read_uncommitted`.
+    pub read_uncommitted: SortedSet<String>,
+    /// A group from which it has dropped out, and the `max.poll.interval.ms` that it has exceeded.
+    pub late_poll: Option<(String, i64)>,
     /// True for the second attempt at a fault that found no write after the first wave.
     pub skips_warm_up: bool,
     /// The longest time from its start until it has fetched.
@@ -42,6 +54,8 @@ pub struct Profile {
     pub lateness: Duration,
     /// The value of `--settle`.
     pub chosen_settle: Option<Duration>,
+    /// True with `--exactly-once`.
+    pub promises_exactly_once: bool,
 }
 
 impl Profile {
@@ -61,6 +75,16 @@ impl Profile {
             return Duration::ZERO;
         }
         (self.commit_delay * 5 / 4 + Duration::from_millis(500)).min(LONGEST_SILENCE)
+    }
+
+    /// Returns true if a duplicate in a topic is a failure.
+    pub fn is_exactly_once(&self) -> bool {
+        self.promises_exactly_once || self.has_transactions
+    }
+
+    /// Returns true if its commits look like those of auto commit.
+    pub fn may_auto_commit(&self) -> bool {
+        self.commit_delay >= COMMIT_TIMER && !self.is_streams && !self.commits_in_transactions
     }
 
     /// Returns the APIs with which the service makes a commit final.

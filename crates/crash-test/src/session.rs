@@ -7,19 +7,21 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use jiff::tz::Offset;
-use ottla_formats::folder::{Folder, Target};
+use ottla_formats::folder::Folder;
 use ottla_system::sys::clock::wall_now;
-use ottla_types::SortedSet;
+use ottla_types::{SortedMap, SortedSet};
 
 use crate::control::Control;
-use crate::faults::Fault;
-use crate::input::Input;
+use crate::faults::{Action, Fault};
+use crate::input::{Input, InputFile};
 use crate::judge::{Context, Expectation, listed};
+use crate::options::is_in;
 use crate::processes::Timer;
 use crate::profile::Profile;
-use crate::report::{Finding, Obstacle, Outcome, Report, counted, introduction};
-use crate::run::{LinesGuard, Run, Setting};
-use crate::{Error, Host, Options};
+use crate::report::{self, Finding, KeptRun, Obstacle, Report, counted};
+use crate::run::{LinesGuard, Run, Setting, cannot_run_twice};
+use crate::timeline::Timeline;
+use crate::{Error, Host, Options, checks, keeper};
 
 const BASELINES: [&str; 2] = ["first-run-without-faults", "second-run-without-faults"];
 
@@ -30,12 +32,35 @@ struct Session<'s> {
     /// It has a directory for each run that is kept.
     directory: PathBuf,
     seed: Folder,
+    /// These are the topics and files of `--input`, until the first broker has placed their records.
+    files: Vec<(&'s str, InputFile)>,
+    /// This is the number of partitions that the files name for each topic.
+    partitions: SortedMap<&'s str, i32>,
     input: Input,
     profile: Profile,
     guard: LinesGuard,
     /// These are the last lines of the latest run's service.
     last_lines: Vec<String>,
+    /// This is the timeline of the latest run.
+    timeline: Timeline,
+    /// True if an instance has exited by itself in the latest run.
+    has_exits: bool,
+    /// This is what two instances do without a fault, once that is known.
+    twins: Option<Finding>,
     report: Report,
+}
+
+/// A trial is one run of a fault.
+#[derive(Clone, Copy)]
+struct Trial<'t> {
+    fault: &'static Fault,
+    /// This is the fault's own action, or one that shows whether the fault is to blame.
+    action: Action,
+    topic: Option<&'t str>,
+    /// The name of the run's directory.
+    name: &'t str,
+    expectation: &'t Expectation,
+    progress: &'t dyn Fn() -> String,
 }
 
 /// Runs a crash test, prints its report, and returns the exit code.
@@ -51,11 +76,19 @@ pub fn run(
     signal: Arc<AtomicUsize>,
     out: &mut dyn Write,
 ) -> Result<u8, Error> {
+    if options.keeper {
+        keeper::keep(&options.command, out)?;
+        return Ok(0);
+    }
     let faults = options.faults()?;
     let seed = match host.seed_folder() {
         Some(path) => Folder::open(path, ottla_config::table()).map_err(Error::Usage)?,
         None => Folder::empty(),
     };
+    let mut files = Vec::new();
+    for (topic, path) in &options.inputs {
+        files.push((&**topic, InputFile::read(path, &mut seed.subjects.by_id(topic))?));
+    }
     let directory = tempfile::Builder::new().prefix("ottla-crash-test-").tempdir()?;
     let mut session = Session {
         options,
@@ -63,11 +96,20 @@ pub fn run(
         timer: Timer::new(signal),
         directory: std::path::absolute(directory.path())?,
         seed,
+        partitions: named_partitions(&files),
+        files,
         input: Input::default(),
-        profile: Profile { chosen_settle: options.settle, ..Profile::default() },
+        profile: Profile {
+            chosen_settle: options.settle,
+            promises_exactly_once: options.exactly_once,
+            ..Profile::default()
+        },
         guard: LinesGuard::default(),
         last_lines: Vec::new(),
-        report: Report::default(),
+        timeline: Timeline::default(),
+        has_exits: false,
+        twins: None,
+        report: Report { gaps: options.gaps(), ..Report::default() },
     };
     // A reader that has gone away must not keep the exit code from its caller.
     let mut print = |text: &str| drop(out.write_all(text.as_bytes()).and_then(|()| out.flush()));
@@ -91,9 +133,11 @@ pub fn run(
         }
         Ok(()) => {}
     }
-    if report.findings.iter().any(|it| it.kept.is_some())
-        || report.obstacle.as_ref().is_some_and(|it| it.kept.is_some())
-    {
+    if report.findings.iter().any(|it| !it.outcome.is_fine()) {
+        let page = std::path::absolute(directory.path().join("report.html"))?;
+        report.page = std::fs::write(&page, report::html(&report, arguments)).ok().map(|()| page);
+    }
+    if report.page.is_some() || report.kept().next().is_some() {
         let _ = directory.keep();
     }
     print_text(&report.details(arguments));
@@ -109,51 +153,92 @@ impl Session<'_> {
         faults: &[&'static Fault],
         print: &mut dyn FnMut(&str),
     ) -> Result<(), Error> {
-        let (expectation, mut usual) = self.learn()?;
+        let (expectation, mut usual) = match self.learn() {
+            Err(error @ Error::Unjudged(_)) => {
+                self.check_without_results(faults, print);
+                return Err(error);
+            }
+            learned => learned?,
+        };
         let topics = listed(self.input.topics().into_iter().map(str::to_owned).collect());
         let input = format!("{} in {topics}", counted(self.input.len(), "record"));
-        print(&introduction(&input, &expectation, &self.profile));
-        self.report.varying = expectation.varying_fields().into_iter().collect();
+        self.report.introduction = report::introduction(&input, &expectation, &self.profile);
+        if self.options.kill.is_some() && !self.profile.member_of.is_empty() {
+            self.report.introduction +=
+                "Only one instance runs, because --kill cannot tell two apart.\n";
+        }
+        print(&format!("{}\n", self.report.introduction));
+        self.report.varying = expectation
+            .varying_fields()
+            .into_iter()
+            .chain(expectation.attempt_counters())
+            .collect();
         let has_json = self.input.has_json();
         let obstacles = Vec::from_iter(faults.iter().map(|it| it.why_not(&self.profile, has_json)));
-        let (total, start, mut done) =
-            (obstacles.iter().filter(|it| it.is_none()).count() as u32, self.timer.now(), 0);
+        let total =
+            faults.iter().zip(&obstacles).filter(|it| !it.0.is_check() && it.1.is_none()).count()
+                as u32;
+        let (start, mut done) = (self.timer.now(), 0);
         for (fault, obstacle) in faults.iter().zip(obstacles) {
             let finding = if let Some(reason) = obstacle {
-                Finding {
-                    outcome: Outcome::NotApplicable,
-                    evidence: vec![reason.to_owned()],
-                    ..Finding::of(fault)
-                }
+                Finding::not_applicable(fault, reason)
+            } else if let Action::Check(check) = fault.action {
+                checks::judge(fault, check, &self.profile, Some(&expectation))
             } else {
                 let finding = self.run_fault(fault, &expectation, (done + 1, total), usual)?;
                 done += 1;
                 usual = self.timer.since(start) / done;
                 finding
             };
-            print(&finding.row());
-            self.report.findings.push(finding);
+            self.add(finding, print);
         }
         Ok(())
+    }
+
+    /// Reports the checks that fail for a service that cannot be judged otherwise. One of them can be the cause.
+    fn check_without_results(&mut self, faults: &[&'static Fault], print: &mut dyn FnMut(&str)) {
+        for fault in faults {
+            let Action::Check(check) = fault.action else { continue };
+            let finding = checks::judge(fault, check, &self.profile, None);
+            if finding.outcome.is_failure() {
+                self.add(finding, print);
+            }
+        }
+    }
+
+    fn add(&mut self, mut finding: Finding, print: &mut dyn FnMut(&str)) {
+        if self.report.findings.is_empty() {
+            print(&report::row("FAULT", "RESULT"));
+        }
+        finding.is_accepted = is_in(&self.options.accept, finding.fault);
+        print(&report::row(finding.fault.name, &finding.summary()));
+        self.report.findings.push(finding);
     }
 
     /// Runs the service twice without faults. Returns what it produces, and how long a run takes.
     fn learn(&mut self) -> Result<(Expectation, Duration), Error> {
         let progress = || "Running the service without faults (1 of 2)".to_owned();
-        let first =
-            self.in_run(BASELINES[0], &progress, &mut |run, guard| run.first_baseline(guard))?;
+        let first = self.in_run(BASELINES[0], &progress, &mut |run, guard| {
+            let results = run.first_baseline(guard);
+            let learned = run.learn_settings();
+            results.and_then(|it| learned.map(|()| it))
+        })?;
         let items = self.input.all().iter().map(|it| it.item()).collect();
         let mut context = Context::new(items, self.input.partitions().count() == 1, today());
         (context.mode, context.ignored) = (self.options.compare, self.options.ignore.clone());
+        (context.partitions, context.query) =
+            (self.input.partition_numbers(), self.options.results.clone().unwrap_or_default());
         let (progress, start) =
             (|| "Running the service without faults (2 of 2)".to_owned(), self.timer.now());
         let expectation = self.in_run(BASELINES[1], &progress, &mut |run, guard| {
-            run.second_baseline(guard, &first, &context)
+            let expectation = run.second_baseline(guard, &first, &context);
+            let learned = run.learn_settings();
+            expectation.and_then(|it| learned.map(|()| it))
         })?;
         Ok((expectation, self.timer.since(start)))
     }
 
-    /// `usual` is the time that a run is expected to take.
+    /// `usual` is the time that a fault is expected to take.
     fn run_fault(
         &mut self,
         fault: &'static Fault,
@@ -161,16 +246,100 @@ impl Session<'_> {
         (number, total): (u32, u32),
         usual: Duration,
     ) -> Result<Finding, Error> {
-        let (timer, start, profile) = (self.timer.clone(), self.timer.now(), self.profile.clone());
+        let (timer, start) = (self.timer.clone(), self.timer.now());
         let progress = || {
             let left = usual * (total - number) + usual.saturating_sub(timer.since(start));
             format!("{} ({number} of {total}), about {} s left", fault.name, left.as_secs() + 1)
         };
-        let directory = self.directory.join(fault.id);
+        let inputs = Vec::from_iter(self.input.topics().into_iter().map(str::to_owned));
+        let (written, mut findings) = (self.profile.written.clone(), Vec::new());
+        for (index, topic) in fault.topics(&written, &inputs).into_iter().enumerate() {
+            let name = if index == 0 {
+                fault.id.to_owned()
+            } else {
+                format!("{}-{}", fault.id, index + 1)
+            };
+            let trial = Trial {
+                fault,
+                action: fault.action,
+                topic,
+                name: &name,
+                expectation,
+                progress: &progress,
+            };
+            findings.push(match fault.action {
+                Action::FeedAhead { .. } => self.try_input_ahead(trial)?,
+                action if action.needs_two() => self.try_two_instances(trial)?,
+                _ => self.attempt(trial)?,
+            });
+        }
+        let finding =
+            findings.into_iter().reduce(Finding::merged).unwrap_or_else(|| Finding::of(fault));
+        Ok(Finding { time: timer.since(start), ..finding })
+    }
+
+    /// A join with a table rightly has other results if the stream comes first. So the kill is blamed only if the
+    /// same order of input does no harm without it.
+    fn try_input_ahead(&mut self, trial: Trial<'_>) -> Result<Finding, Error> {
+        let finding = self.attempt(trial)?;
+        if !finding.outcome.is_failure() {
+            return Ok(finding);
+        }
+        let name = format!("{}-without-kill", trial.name);
+        let control = self.attempt(Trial {
+            action: Action::FeedAhead { kills: false },
+            name: &name,
+            ..trial
+        })?;
+        if !control.outcome.is_failure() {
+            return Ok(if control.outcome.is_fine() { finding } else { control });
+        }
+        for run in finding.kept.iter().chain(&control.kept) {
+            std::fs::remove_dir_all(&run.directory)?;
+        }
+        let gap = format!(
+            "{} ahead of the other input (the results differ even without a kill)",
+            trial.topic.unwrap_or_default()
+        );
+        Ok(Finding {
+            gaps: vec![gap],
+            ..Finding::not_applicable(trial.fault, "the results depend on which input comes first")
+        })
+    }
+
+    /// Two instances can get in each other's way only because they have the same ids or ports. So after a failure or
+    /// an exit, they must show that they work together without a fault.
+    fn try_two_instances(&mut self, trial: Trial<'_>) -> Result<Finding, Error> {
+        let Trial { fault, .. } = trial;
+        if self.profile.exits_when_done {
+            let reason = cannot_run_twice("It exits when it has read its input.").to_string();
+            return Ok(Finding { evidence: vec![reason], ..Finding::of(fault) });
+        } else if let Some(twins) = self.twins.as_ref().filter(|it| !it.outcome.is_fine()) {
+            return Ok(Finding { fault, ..twins.clone() });
+        }
+        let finding = self.attempt(trial)?;
+        if self.twins.is_none() && (finding.outcome.is_failure() || self.has_exits) {
+            let twins = self.attempt(Trial {
+                action: Action::RunTwo,
+                name: "two-instances-without-faults",
+                ..trial
+            })?;
+            if !twins.outcome.is_fine() {
+                return Ok(self.twins.insert(twins).clone());
+            }
+            self.twins = Some(twins);
+        }
+        Ok(finding)
+    }
+
+    /// Makes one run, or two if the fault did not fire in the first.
+    fn attempt(&mut self, trial: Trial<'_>) -> Result<Finding, Error> {
+        let Trial { fault, action, topic, .. } = trial;
+        let (directory, profile) = (self.directory.join(trial.name), self.profile.clone());
         let mut attempt = || {
             let mut has_fired = false;
-            let judged = self.in_run(fault.id, &progress, &mut |run, guard| {
-                let judged = run.with_fault(fault, guard, expectation);
+            let judged = self.in_run(trial.name, trial.progress, &mut |run, guard| {
+                let judged = run.with_fault(fault, (action, topic), guard, trial.expectation);
                 has_fired = run.has_fired;
                 judged
             });
@@ -179,26 +348,29 @@ impl Session<'_> {
         let judged = match attempt() {
             // On a busy machine a client can hang while it starts. That says nothing about the fault. A fault
             // that has not fired also gets another attempt.
-            (Err(Error::Unjudged(_)), false) => {
+            (Err(Error::Unjudged(_) | Error::NotTwice(_)), false) => {
                 std::fs::remove_dir_all(&directory)?;
                 attempt().0
             }
             (judged, _) => judged,
         };
         self.profile = profile;
+        let is_not_twice = matches!(judged, Err(Error::NotTwice(_)));
         let mut finding = match judged {
-            Err(Error::Unjudged(reason)) => Finding {
+            Err(Error::Unjudged(reason) | Error::NotTwice(reason)) => Finding {
                 evidence: vec![reason],
                 last_lines: self.last_lines.clone(),
                 ..Finding::of(fault)
             },
             judged => judged?,
         };
-        finding.time = timer.since(start);
         if finding.outcome.is_fine() {
             std::fs::remove_dir_all(directory)?;
         } else {
-            finding.kept = Some(directory);
+            finding.kept.push(KeptRun { directory, timeline: std::mem::take(&mut self.timeline) });
+        }
+        if is_not_twice {
+            self.twins = Some(finding.clone());
         }
         Ok(finding)
     }
@@ -222,7 +394,8 @@ impl Session<'_> {
         };
         let mut run = Run::new(setting, self.profile.clone(), control, &directory)?;
         let result = work(&mut run, &mut self.guard);
-        (self.profile, self.last_lines) = (run.profile.clone(), run.launcher.last_lines());
+        (self.profile, self.last_lines) = (run.profile.clone(), run.last_lines());
+        (self.timeline, self.has_exits) = (run.timeline().clone(), run.has_exits());
         result
     }
 
@@ -230,19 +403,12 @@ impl Session<'_> {
     fn prepare_broker(&mut self, directory: &Path, name: &str) -> Result<Control, Error> {
         std::fs::create_dir(directory)?;
         let mut control = Control::new(self.host.start_broker(&directory.join("data"))?)?;
-        self.report.open_options =
-            if control.broker.registry.is_some() { "--dev --schema-registry" } else { "--dev" };
-        for (topic, file) in &self.options.inputs {
-            let partitions = control.ensure_topic(topic)?;
-            if name == BASELINES[0] {
-                let target = Target {
-                    partitions,
-                    is_compacted: false,
-                    has_append_time: false,
-                    max_plain_bytes: usize::MAX,
-                };
-                self.input.read(&self.seed, topic, file, target)?;
-            }
+        for (topic, partitions) in &self.partitions {
+            control.ensure_topic(topic, *partitions)?;
+        }
+        for (topic, file) in std::mem::take(&mut self.files) {
+            let hash = self.seed.topics.get(topic).and_then(|it| it.hash);
+            self.input.add(&mut control, topic, &file, hash)?;
         }
         self.input.check_size()?;
         if name == BASELINES[1] {
@@ -263,6 +429,16 @@ impl Session<'_> {
         }
         Ok(control)
     }
+}
+
+/// Returns the number of partitions that the files name for each topic.
+fn named_partitions<'t>(files: &[(&'t str, InputFile)]) -> SortedMap<&'t str, i32> {
+    let mut partitions = SortedMap::new();
+    for (topic, file) in files {
+        let count = partitions.entry(*topic).or_insert(0);
+        *count = file.partitions().max(*count);
+    }
+    partitions
 }
 
 /// Returns the current date in the earliest and in the latest time zone, and between them.

@@ -1,16 +1,20 @@
 //! Follows what the broker knows about the service: its requests, fetches, commits, transactions and records.
 
+use std::net::SocketAddr;
+
 use ottla_client::consumer::{FetchSettings, RangeReader};
 use ottla_client::{groups, offsets, transactions};
 use ottla_formats::schemas::{Decoder, Part};
 use ottla_protocol::messages::list_transactions_request::ListTransactionsRequest;
 use ottla_records::record::Record;
+use ottla_system::sys::clock::wall_now;
 use ottla_types::{SortedMap, SortedSet, TopicPartition};
 use serde_json::Value;
 
 use crate::Error;
 use crate::control::Control;
 use crate::judge::item::{Item, text_of};
+use crate::timeline::{Activity, Event, Lane, Timeline};
 
 /// A run may have this many records, of this size in total.
 const MAX_RECORDS: usize = 1_000_000;
@@ -59,7 +63,12 @@ pub struct Fetch {
     pub next: i64,
     /// The time of the first fetch, in milliseconds since 1970.
     pub time_ms: i64,
+    /// The index of the instance that has the connection.
+    pub instance: usize,
 }
+
+/// This tells which instance has the connection with a port.
+pub type Owner<'o> = &'o mut dyn FnMut(u16) -> usize;
 
 /// These are the kinds of news in one look at the broker.
 #[derive(Clone, Copy, Debug, Default)]
@@ -81,6 +90,16 @@ pub struct Watch {
     pub apis: SortedSet<String>,
     /// The groups that it has joined.
     pub member_of: SortedSet<String>,
+    /// The instance of each member, by its group and id.
+    pub members: SortedMap<(String, String), usize>,
+    /// The instance that has last taken each transactional id.
+    pub producers: SortedMap<String, usize>,
+    /// The lowest `acks` with which it has written to each topic, unless that is `all`.
+    pub weak_acks: SortedMap<String, i64>,
+    /// The input topics that it has read with `read_uncommitted`.
+    pub read_uncommitted: SortedSet<String>,
+    /// What has happened when.
+    pub timeline: Timeline,
     /// The groups whose offsets are followed.
     pub committers: SortedSet<String>,
     /// The number of its requests that have failed without a fault rule, by API and error.
@@ -106,6 +125,8 @@ pub struct Watch {
     inputs: SortedSet<String>,
     ignored: Vec<String>,
     decoders: SortedMap<String, Option<Decoder<'static>>>,
+    /// The offset after the last fetch, by a connection's port and the partition.
+    positions: SortedMap<(u16, TopicPartition), i64>,
     last_request_id: u64,
     size: (usize, usize),
 }
@@ -124,12 +145,14 @@ impl Watch {
     }
 
     /// Looks at the broker again. The records come last, so that they include all that preceded the commits.
-    pub fn update(&mut self, control: &mut Control) -> Result<News, Error> {
+    pub fn update(&mut self, control: &mut Control, owner: Owner<'_>) -> Result<News, Error> {
         let mut news = News::default();
         for request in control.list("requests", &format!("?after={}", self.last_request_id))? {
-            news.lookup |= self.note_request(&request)?;
+            let instance = owner(port_of(&request));
+            news.lookup |= self.note_request(&request, instance)?;
+            self.note_settings(&request);
         }
-        news.fetch = self.note_fetches(&control.list("fetches", "")?);
+        news.fetch = self.note_fetches(&control.list("fetches", "")?, owner);
         if self.apis.contains("InitProducerId") {
             let state_filters =
                 ["Ongoing", "PrepareCommit", "PrepareAbort"].map(Into::into).to_vec();
@@ -148,7 +171,13 @@ impl Watch {
         let mut has_advanced = false;
         for group in &self.committers {
             for (partition, committed) in groups::committed(&mut control.client, group)? {
-                let before = self.commits.insert((group.clone(), partition), committed.offset);
+                let before =
+                    self.commits.insert((group.clone(), partition.clone()), committed.offset);
+                if before != Some(committed.offset) {
+                    let text =
+                        format!("Group {group:?} is at offset {} of {partition}", committed.offset);
+                    self.timeline.add(Event::at(wall_now().0, Lane::Offsets, text));
+                }
                 has_advanced |= before.is_none_or(|before| before < committed.offset);
             }
         }
@@ -156,7 +185,7 @@ impl Watch {
     }
 
     /// Returns true if the request was a lookup.
-    fn note_request(&mut self, request: &Value) -> Result<bool, Error> {
+    fn note_request(&mut self, request: &Value, instance: usize) -> Result<bool, Error> {
         let api = request["api"].as_str().unwrap_or_default();
         self.last_request_id = request["id"].as_u64().unwrap_or_default();
         self.last_request_ms =
@@ -164,10 +193,23 @@ impl Watch {
         self.apis.insert(api.to_owned());
         match (request["rule"].as_u64(), request["error"].as_str()) {
             (Some(rule), _) => *self.ended_by_rule.entry(rule).or_default() += 1,
+            // This is how a member learns of any rebalance.
+            (None, Some("REBALANCE_IN_PROGRESS")) if api == "Heartbeat" => {}
             (None, Some(error)) if !USUAL_ERRORS.contains(&error) => {
                 *self.errors.entry((api.to_owned(), error.to_owned())).or_default() += 1;
             }
             _ => {}
+        }
+        let mut is_new_member = false;
+        if let Some((group, member)) = request["group"].as_str().zip(request["member"].as_str()) {
+            is_new_member =
+                self.members.insert((group.to_owned(), member.to_owned()), instance).is_none();
+        }
+        if let Some(id) = request["transactional_id"].as_str().filter(|_| api == "InitProducerId") {
+            self.producers.insert(id.to_owned(), instance);
+        }
+        if let Some(event) = event_of(request, instance, is_new_member) {
+            self.timeline.add(event);
         }
         if let Some(group) = request["group"].as_str() {
             if JOINS.contains(&api) {
@@ -181,19 +223,45 @@ impl Watch {
                 "The service uses more than {MAX_GROUPS} groups."
             )));
         }
-        Ok(LOOKUPS.contains(&api))
+        Ok(LOOKUPS.contains(&api) || is_new_member)
+    }
+
+    fn note_settings(&mut self, request: &Value) {
+        for topic in topics_of(request) {
+            if let Some(acks @ 0..) = request["acks"].as_i64() {
+                let lowest = self.weak_acks.entry(topic.to_owned()).or_insert(acks);
+                *lowest = acks.min(*lowest);
+            } else if request["isolation_level"] == "read_uncommitted"
+                && self.inputs.contains(topic)
+            {
+                self.read_uncommitted.insert(topic.to_owned());
+            }
+        }
+    }
+
+    /// Returns true if an instance has sent a request as the member of a group.
+    pub fn has_member_of(&self, instance: usize) -> bool {
+        self.members.values().any(|it| *it == instance)
     }
 
     /// Returns true if the service has fetched further than before.
-    fn note_fetches(&mut self, listed: &[Value]) -> bool {
+    fn note_fetches(&mut self, listed: &[Value], owner: Owner<'_>) -> bool {
         let read = |it: &Value| {
             let topic = it["topic"].as_str().filter(|topic| self.inputs.contains(*topic))?;
-            Some(Fetch {
+            let fetch = Fetch {
                 partition: TopicPartition::new(topic, it["partition"].as_i64()? as i32),
                 first: it["first_offset"].as_i64()?,
                 next: it["next_offset"].as_i64()?,
                 time_ms: it["first_time_ms"].as_i64()?,
-            })
+                instance: owner(port_of(it)),
+            };
+            let before = self.positions.insert((port_of(it), fetch.partition.clone()), fetch.next);
+            if before.unwrap_or(fetch.first) != fetch.next {
+                let text = format!("Fetched {} up to offset {}", fetch.partition, fetch.next);
+                let lane = Lane::Instance(fetch.instance, Activity::Fetch);
+                self.timeline.add(Event::at(it["last_time_ms"].as_i64()?, lane, text));
+            }
+            Some(fetch)
         };
         self.fetches = listed.iter().filter_map(read).collect();
         let mut is_further = false;
@@ -320,13 +388,45 @@ impl Watch {
             })
         })
     }
+}
 
-    /// Returns the offset up to which connections that began at that time or later have fetched a partition.
-    pub fn position(&self, partition: &TopicPartition, since_ms: i64) -> Option<i64> {
-        let fetches =
-            self.fetches.iter().filter(|it| it.partition == *partition && it.time_ms >= since_ms);
-        fetches.map(|it| it.next).max()
+/// Returns the client's port in an entry of the broker's lists.
+fn port_of(entry: &Value) -> u16 {
+    let address = entry["address"].as_str().and_then(|it| it.parse::<SocketAddr>().ok());
+    address.map_or(0, |it| it.port())
+}
+
+fn topics_of(request: &Value) -> impl Iterator<Item = &str> {
+    request["topics"].as_array().into_iter().flatten().filter_map(Value::as_str)
+}
+
+/// Returns the event for a request, unless a timeline leaves it out.
+fn event_of(request: &Value, instance: usize, is_new_member: bool) -> Option<Event> {
+    let (api, error) = (request["api"].as_str()?, request["error"].as_str());
+    let activity = match api {
+        _ if error == Some("MEMBER_ID_REQUIRED") => return None,
+        "Produce" => Activity::Write,
+        "OffsetCommit" | "TxnOffsetCommit" | "EndTxn" => Activity::Commit,
+        "AddPartitionsToTxn" | "AddOffsetsToTxn" if error.is_some() => Activity::Commit,
+        "JoinGroup" | "LeaveGroup" => Activity::Group,
+        _ if api.ends_with("Heartbeat") && (error.is_some() || is_new_member) => Activity::Group,
+        _ => return None,
+    };
+    let is_dropped =
+        request["responded"] == false && (request["acks"] != 0 || !request["rule"].is_null());
+    let failure = error.or_else(|| is_dropped.then_some("no response"));
+    let mut text = api.to_owned();
+    if activity == Activity::Write {
+        text = format!("{text} to {}", Vec::from_iter(topics_of(request)).join(", "));
     }
+    text.extend(failure.map(|it| format!(": {it}")));
+    Some(Event {
+        lane: Lane::Instance(instance, activity),
+        time_ms: request["time_ms"].as_i64()?,
+        duration_ms: request["duration_ms"].as_f64()? as i64,
+        text,
+        has_failed: failure.is_some(),
+    })
 }
 
 /// Returns the offsets of all partitions, except those of the broker's own topics.

@@ -17,8 +17,8 @@ from checks.platforms.computers.computer import FILES, Computer
 from rig import software
 
 # Only a hang takes this long, even on a busy machine.
-# A crash test of a service with auto commit takes over a minute.
-TIMEOUT = 180
+# A crash test with all faults takes about a minute on an idle one.
+TIMEOUT = 360
 # With --rewrite, the output of a command that does not end is taken once it has not changed for this long.
 QUIET_SECONDS = 4
 # A command that keeps running without output gets this long to fail.

@@ -23,8 +23,10 @@ pub struct Difference {
     pub unexpected: Vec<(Source, Item)>,
     /// The duplicates that are failures.
     pub forbidden_duplicates: Vec<(Source, Item)>,
-    /// The number of duplicates that pass.
-    pub allowed_duplicates: usize,
+    /// The duplicates that pass.
+    pub allowed_duplicates: Vec<(Source, Item)>,
+    /// A result that came too early, for each key that is out of order.
+    pub out_of_order: Vec<(Source, Item)>,
     /// The number of records in dead letter topics.
     pub dead_letters: usize,
     /// The number of absent results for which a dead letter accounts.
@@ -35,6 +37,23 @@ impl Difference {
     /// Returns true if every expected result is there, so that waiting longer cannot help.
     pub fn is_complete(&self) -> bool {
         self.missing.is_empty() && self.parked == 0
+    }
+
+    /// Adds the difference of another run. A result that both have counts once.
+    pub fn add(&mut self, other: Self) {
+        for (own, mut others) in [
+            (&mut self.missing, other.missing),
+            (&mut self.unexpected, other.unexpected),
+            (&mut self.forbidden_duplicates, other.forbidden_duplicates),
+            (&mut self.allowed_duplicates, other.allowed_duplicates),
+            (&mut self.out_of_order, other.out_of_order),
+        ] {
+            let known = SortedSet::from_iter(own.iter().cloned());
+            others.retain(|it| !known.contains(it));
+            own.extend(others);
+        }
+        self.dead_letters += other.dead_letters;
+        self.parked += other.parked;
     }
 }
 
@@ -53,6 +72,8 @@ impl Expectation {
         for (source, expected) in &self.sources {
             let found = results.get(source).map_or(&[][..], Vec::as_slice);
             expected.compare(source, found, rules, &mut difference);
+            let early = expected.order.violations(expected, found).into_iter();
+            difference.out_of_order.extend(early.map(|item| (source.clone(), item.clone())));
         }
         let others = results.iter().filter(|(source, _)| !self.sources.contains_key(*source));
         let mut dead_letters = Vec::from_iter(others.flat_map(|(_, items)| items.iter().cloned()));
@@ -190,7 +211,7 @@ impl Expected {
                 Some(_) if rules.is_exactly_once || *source == Source::Lines => {
                     difference.forbidden_duplicates.push((source.clone(), item.clone()));
                 }
-                Some(_) => difference.allowed_duplicates += 1,
+                Some(_) => difference.allowed_duplicates.push((source.clone(), item.clone())),
                 None => difference.unexpected.push((source.clone(), item.clone())),
             }
         }

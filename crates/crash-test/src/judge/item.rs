@@ -12,7 +12,7 @@ use serde_json::Value;
 const SHOWN_CHARS: usize = 200;
 
 /// An item is a record or a line of `--results`, as text. A part with a schema is JSON.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Item {
     /// The record's key. A line has none.
     pub key: Option<String>,

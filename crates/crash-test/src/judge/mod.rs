@@ -1,10 +1,11 @@
 //! The judge learns what a service produces without faults, and compares each other run with that. `[P]`
 //!
 //! `item.rs` splits a result into fields, `stable_fields.rs` chooses the fields that are compared, this file
-//! turns two runs into an [`Expectation`], and `difference.rs` compares.
+//! turns two runs into an [`Expectation`], `difference.rs` compares, and `order.rs` looks at the order of each key.
 
 mod difference;
 pub mod item;
+mod order;
 mod stable_fields;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ use ottla_types::{SortedMap, SortedSet};
 
 pub use self::difference::{Difference, Rules, looks_like_dead_letters};
 use self::item::{Fields, Item, name_of};
+use self::order::Order;
 use self::stable_fields::{Selection, hash_of, is_serial, last_name};
 
 /// A smaller number that differs between runs is taken for a count or a sum, and a larger one for a time or an id.
@@ -59,6 +61,10 @@ pub struct Context {
     pub mode: Option<Mode>,
     /// The names that the user has given to `--ignore`.
     pub ignored: Vec<String>,
+    /// For each record of the input, a number that is equal for those of one partition.
+    pub partitions: Vec<usize>,
+    /// The command of `--results`, whose query can name the columns.
+    pub query: String,
     input: Vec<Item>,
     input_names: SortedSet<String>,
     has_one_partition: bool,
@@ -100,6 +106,7 @@ pub struct Expected {
     fields: Selection,
     /// This compares the last value of each key too, if the records have running totals.
     totals: Option<Box<Self>>,
+    order: Order,
 }
 
 /// An expectation is what a service produces without faults.
@@ -116,7 +123,13 @@ impl Expectation {
         let mut sources = SortedMap::new();
         for source in SortedSet::from_iter(runs.into_iter().flat_map(Results::keys)) {
             let items = runs.map(|run| run.get(source).map_or(&[][..], Vec::as_slice));
-            sources.insert(source.clone(), Expected::learn(source, items, context)?);
+            let mut expected = Expected::learn(source, items, context)?;
+            if expected.mode == Mode::All
+                && expected.fields.compared.iter().any(|it| it.starts_with("key"))
+            {
+                expected.order = Order::learn(&expected, items, context);
+            }
+            sources.insert(source.clone(), expected);
         }
         let all = runs.into_iter().flat_map(Results::values).flatten();
         let paths = SortedSet::from_iter(all.flat_map(|item| item.fields().into_keys()));
@@ -134,6 +147,20 @@ impl Expectation {
     /// Returns the names of the fields that are not compared although the user has not said so.
     pub fn varying_fields(&self) -> SortedSet<String> {
         self.sources.values().flat_map(|it| &it.fields.varying).map(|it| name_of(it)).collect()
+    }
+
+    /// Returns the names of the fields that are not compared because they count attempts.
+    pub fn attempt_counters(&self) -> SortedSet<String> {
+        self.sources.values().flat_map(|it| &it.fields.counters).map(|it| name_of(it)).collect()
+    }
+
+    /// Returns a result for each key whose order differs between the runs without faults, or `None` if no key has
+    /// an order.
+    pub fn disorder(&self) -> Option<Vec<(Source, Item)>> {
+        let all = self.sources.iter().flat_map(|(source, expected)| {
+            expected.order.disagreements.iter().map(|item| (source.clone(), item.clone()))
+        });
+        self.sources.values().any(|it| !it.order.is_empty()).then(|| all.collect())
     }
 }
 
@@ -236,7 +263,13 @@ impl Expected {
         let split =
             [&first, &second].map(|items| Vec::from_iter(items.iter().map(|it| it.fields())));
         let fields = stable_fields::select([&split[0], &split[1]], context);
-        Ok(Self { mode, items: first.into_iter().cloned().collect(), fields, totals: None })
+        Ok(Self {
+            mode,
+            items: first.into_iter().cloned().collect(),
+            fields,
+            totals: None,
+            order: Order::default(),
+        })
     }
 
     /// Refuses if the fields that remain could hide a lost or wrong result.

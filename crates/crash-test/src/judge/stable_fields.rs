@@ -14,6 +14,10 @@ use super::item::{Fields, name_of};
 /// Only this many of the most frequent fields are compared. A map with ids as its keys has no end of them.
 const MAX_FIELDS: usize = 500;
 
+/// A field with one of these words in its name counts attempts.
+const ATTEMPT_WORDS: [&str; 7] =
+    ["attempt", "attempts", "retry", "retries", "tries", "redelivery", "redeliveries"];
+
 /// The fields of some results, divided by whether they are compared.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
@@ -23,6 +27,8 @@ pub struct Selection {
     pub varying: Vec<String>,
     /// The varying fields whose presence is compared, because it tells kinds of results apart.
     pub optional: Vec<String>,
+    /// The paths of the fields that count attempts, which a fault may rightly raise.
+    pub counters: Vec<String>,
 }
 
 /// One field, with a hash of its value in each result of the two runs.
@@ -51,6 +57,8 @@ pub fn select(runs: [&[Fields]; 2], context: &Context) -> Selection {
         *counts.entry(path).or_default() += 1;
     }
     let mut paths = Vec::from_iter(counts.keys().copied().filter(|it| !context.ignores(it)));
+    let counters = paths.extract_if(.., |path| counts_attempts(path, runs, context));
+    let counters = Vec::from_iter(counters.map(str::to_owned));
     paths.order_by_key(|path| Reverse(counts[path]));
     let has_today =
         |path: &str| runs[0].iter().filter_map(|it| it.get(path)).any(|it| context.has_today(it));
@@ -89,7 +97,45 @@ pub fn select(runs: [&[Fields]; 2], context: &Context) -> Selection {
             optional.push(path.clone());
         }
     }
-    Selection { compared, varying, optional }
+    Selection { compared, varying, optional, counters }
+}
+
+/// Returns true if a field's name says that it counts attempts, and it has one value without faults. Any other
+/// constant can reveal that something is counted twice.
+fn counts_attempts(path: &str, runs: [&[Fields]; 2], context: &Context) -> bool {
+    let is_number = |text: &&String| text.parse::<u32>().is_ok();
+    let column = path.strip_prefix("value#").and_then(|it| it.parse::<usize>().ok());
+    let header =
+        runs[0].first().and_then(|it| it.get(path)).filter(|it| column.is_some() && !is_number(it));
+    let name = match (header, column) {
+        (Some(header), _) => header.clone(),
+        (None, Some(column)) => selected(&context.query, column).unwrap_or_default(),
+        (None, None) => last_name(path),
+    };
+    // The words of `retry_count`, `retryCount` and `RETRY_COUNT` are the same.
+    let mut spaced = String::new();
+    for letter in name.chars() {
+        if letter.is_uppercase() && spaced.ends_with(char::is_lowercase) {
+            spaced.push(' ');
+        }
+        spaced.push(letter);
+    }
+    let spaced = spaced.to_lowercase();
+    if !spaced.split(|it: char| !it.is_alphabetic()).any(|word| ATTEMPT_WORDS.contains(&word)) {
+        return false;
+    }
+    let values = runs.into_iter().flatten().filter_map(|it| it.get(path));
+    let values = SortedSet::from_iter(values.filter(|it| Some(*it) != header));
+    values.len() == 1 && values.iter().all(is_number) && !context.input_names.contains(&name)
+}
+
+/// Returns the name of a column, which counts from 1, if a command has a query that lists plain names.
+fn selected(command: &str, column: usize) -> Option<String> {
+    let command = Vec::from_iter(command.split_whitespace()).join(" ").to_lowercase();
+    let (list, _) = command.split_once("select ")?.1.split_once(" from ")?;
+    let name =
+        list.split(',').nth(column.checked_sub(1)?).filter(|_| !list.contains(['(', '*']))?;
+    name.rsplit([' ', '.']).next().map(str::to_owned)
 }
 
 impl<'a> Column<'a> {

@@ -69,7 +69,7 @@ fn only_lost_and_duplicated_records_count_whatever_else_varies() {
         let found = invoices(style, &shuffled(processed, &dice), &dice);
         let difference = expectation.compare(&found, Rules::default());
         assert!(difference.unexpected.is_empty(), "{difference:?}");
-        assert_eq!((difference.missing.len(), difference.allowed_duplicates), (lost, twice));
+        assert_eq!((difference.missing.len(), difference.allowed_duplicates.len()), (lost, twice));
         let strict = expectation.compare(&found, EXACTLY_ONCE);
         assert_eq!(Outcome::of(&strict) == Outcome::Ok, lost + twice == 0);
     });
@@ -311,4 +311,77 @@ fn any_bytes_are_a_result_that_equals_itself_and_prints_on_one_line() {
         let expectation = Expectation::learn([&results, &results], &context(1)).unwrap();
         assert_eq!(Outcome::of(&expectation.compare(&results, EXACTLY_ONCE)), Outcome::Ok);
     });
+}
+
+/// Returns a context in which the orders of a customer are in one partition, or else spread over three.
+fn partitioned(orders: u64, is_by_key: bool) -> Context {
+    let partition = |id| (if is_by_key { id % 5 } else { id } % 3) as usize;
+    Context { partitions: (1..=orders).map(partition).collect(), ..context(orders) }
+}
+
+#[test]
+fn a_key_is_in_order_if_deleting_duplicates_leaves_its_order() {
+    let run = |ids: &[u64]| topic("invoices", ids.iter().copied().map(order).collect());
+    let all = Vec::from_iter(1..=15);
+    let expectation = Expectation::learn([&run(&all), &run(&all)], &partitioned(15, true)).unwrap();
+    assert_eq!(expectation.disorder(), Some(Vec::new()));
+    // The orders 1, 6 and 11 have one key.
+    for (ids, early) in [
+        (&[1, 6, 11][..], None),
+        (&[1, 6, 11, 6], None),
+        (&[6, 1, 6, 11], None),
+        (&[1, 11], None),
+        (&[2, 1, 7, 6, 11], None),
+        (&[6, 1, 11], Some(6)),
+        (&[1, 11, 11, 6], Some(11)),
+    ] {
+        let found = expectation.compare(&run(ids), Rules::default()).out_of_order;
+        assert_eq!(found.into_iter().next().map(|it| it.1), early.map(order), "{ids:?}");
+    }
+}
+
+#[test]
+fn only_keys_from_one_partition_have_an_order() {
+    let run = |ids: Vec<u64>| topic("invoices", ids.into_iter().map(order).collect());
+    let runs = [run((1..=15).rev().collect()), run((1..=15).collect())];
+    let disorder = |context| Expectation::learn([&runs[0], &runs[1]], &context).unwrap().disorder();
+    assert_eq!(disorder(partitioned(15, true)).unwrap().len(), 5);
+    assert_eq!(disorder(partitioned(15, false)), None);
+
+    // The input's keys include those of the results, which come from another field all the same.
+    let input = (0..15).map(|id| record(id, json!({"customer": id % 5, "cents": 100 + id})));
+    let context = Context {
+        partitions: (0..15).map(|id| id % 3).collect(),
+        ..Context::new(input.collect(), false, Vec::new())
+    };
+    let run =
+        |ids: Vec<u64>| topic("spent", ids.iter().map(|id| record(id % 5, 100 + id)).collect());
+    let runs = [run((0..15).rev().collect()), run((0..15).collect())];
+    assert_eq!(Expectation::learn([&runs[0], &runs[1]], &context).unwrap().disorder(), None);
+}
+
+#[test]
+fn a_constant_is_left_out_only_if_its_name_says_that_it_counts_attempts() {
+    for (header, query, row, is_left_out) in [
+        ("", "", r#"{"id":ID,"retryCount":N}"#, true),
+        ("", "", r#"{"id":ID,"entries":N}"#, false),
+        ("id|ATTEMPTS\n", "", "ID|N", true),
+        ("id|charges\n", "", "ID|N", false),
+        ("", "psql -c 'SELECT id,\n p.attempts FROM payments p'", "ID|N", true),
+        ("", "select attempts, charges from payments", "ID|N", false),
+        ("", "SELECT * FROM attempts", "ID|N", false),
+    ] {
+        let run = |raised: u64| {
+            let line = |id: u64| {
+                row.replace("ID", &(7 * id).to_string())
+                    .replace('N', if id == raised { "2" } else { "1" })
+                    + "\n"
+            };
+            lines(&(header.to_owned() + &String::from_iter((1..=12).map(line))))
+        };
+        let context = Context { query: query.to_owned(), ..context(12) };
+        let expectation = Expectation::learn([&run(0), &run(0)], &context).unwrap();
+        let outcome = Outcome::of(&expectation.compare(&run(3), Rules::default()));
+        assert_eq!(outcome == Outcome::Ok, is_left_out, "{header}{query}{row}");
+    }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ottla_system::sys::clock::wall_now;
 
+use super::supervisor::FIRST;
 use super::{LinesGuard, Run};
 use crate::Error;
 use crate::judge::{Context, Expectation, Results, looks_like_dead_letters};
@@ -92,6 +93,18 @@ impl Run<'_> {
         self.profile.committed.retain(|it| earlier.committed.contains(it));
         self.profile.commits_to_end &= earlier.commits_to_end;
         learn(self).map_err(Error::Unjudged)
+    }
+
+    /// Notes the settings that the service's requests have shown. They can explain why a run has no result.
+    pub fn learn_settings(&mut self) -> Result<(), Error> {
+        let (profile, watch) = (&mut self.profile, &self.watch);
+        let weak = watch.weak_acks.iter().filter(|it| watch.records.contains_key(it.0));
+        profile.weak_acks.extend(weak.map(|(topic, acks)| (topic.clone(), *acks)));
+        profile.read_uncommitted.extend(watch.read_uncommitted.iter().cloned());
+        if profile.late_poll.is_none() && !watch.member_of.is_empty() {
+            profile.late_poll = self.control.late_poll()?;
+        }
+        Ok(())
     }
 
     /// Waits until the service is done. `is_complete` can end the wait early.
@@ -184,6 +197,7 @@ impl Run<'_> {
         let (commits_to_end, lateness) = (self.is_committed(), self.lateness());
         let (profile, watch) = (&mut self.profile, &self.watch);
         profile.is_learned = true;
+        profile.exits_when_done |= self.supervisor.exit_count() > 0;
         profile.member_of = watch.member_of.clone();
         profile.committed = watch.committed_topics();
         profile.commits_to_end = commits_to_end;
@@ -201,7 +215,7 @@ impl Run<'_> {
 
     /// Refuses a service that outlives its kill, because no fault would then be what it claims.
     fn check_kill(&mut self) -> Result<(), Error> {
-        self.kill_service()?;
+        self.kill_instance(FIRST)?;
         let killed_ms = wall_now().0;
         let has_survived = |run: &mut Self| run.watch.last_request_ms > killed_ms + SURVIVAL.0;
         self.linger(SURVIVAL.1, &has_survived)?;

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use super::{LinesGuard, Run};
+use super::supervisor::FIRST;
+use super::{LinesGuard, Run, cannot_run_twice};
 use crate::Error;
 use crate::faults::{Action, Fault, Moment};
 use crate::input::WAVES;
-use crate::judge::{Difference, Expectation, Rules};
+use crate::judge::{Difference, Expectation, Rules, Source};
+use crate::profile::LONGEST_BACKOFF;
 use crate::report::{Finding, Outcome};
 
 /// Complete results must be still for this long, because a duplicate can follow at once.
@@ -15,56 +17,106 @@ const STILL: Duration = Duration::from_millis(150);
 const RECOVERY: Duration = Duration::from_secs(10);
 
 impl Run<'_> {
-    /// Runs the service with a fault, and judges its results.
+    /// Runs the service with an action of a fault, and judges its results. `topic` is the one that the run is about.
     pub fn with_fault(
         &mut self,
         fault: &'static Fault,
+        (action, topic): (Action, Option<&str>),
         guard: &mut LinesGuard,
         expectation: &Expectation,
     ) -> Result<Finding, Error> {
         self.begin(guard, Duration::from_millis(100))?;
-        let Some(blow) = self.inject(fault.action)? else { return Err(self.missed(fault)) };
+        let Some(blow) = self.inject(action, topic)? else { return Err(self.missed(action)) };
         self.has_fired = true;
-        let is_reading = |run: &mut Self| {
-            run.supervisor.has_finished() && run.caught_up_since().is_some()
-                || run.is_fetched() && run.are_groups_stable()
-        };
-        self.wait(RECOVERY + 2 * self.profile.startup, &mut |run| Ok(is_reading(run)))?;
+        self.await_reading()?;
         // A service that commits these records has passed over any that are missing, and is not just stuck.
         self.feed_waves_before(WAVES)?;
         let rules = Rules {
-            is_exactly_once: self.setting.options.exactly_once || self.profile.has_transactions,
-            has_bad_record: matches!(fault.action, Action::Insert(_)),
+            is_exactly_once: self.profile.is_exactly_once() || action == Action::RepeatInput,
+            has_bad_record: matches!(action, Action::Insert(_)),
         };
-        let (difference, is_stuck) = self.await_end(expectation, rules)?;
-        let mut outcome = if is_stuck { Outcome::StuckForGood } else { Outcome::of(&difference) };
-        if outcome == Outcome::Ok && matches!(fault.action, Action::FailWrite { .. }) {
+        let (difference, is_stuck) = self.await_end(expectation, rules, LONGEST_BACKOFF)?;
+        let mut outcome = match Outcome::of(&difference) {
+            _ if is_stuck => Outcome::StuckForGood,
+            Outcome::Ok if self.is_zombie_stuck => Outcome::StuckUntilRestarted,
+            Outcome::Ok if self.setting.options.ordered && !difference.out_of_order.is_empty() => {
+                Outcome::OutOfOrder
+            }
+            outcome => outcome,
+        };
+        if outcome == Outcome::Ok && matches!(action, Action::FailWrite(_)) {
             let rules = self.control.list("rules", "")?;
             self.profile
                 .written
                 .retain(|topic| rules.iter().any(|it| it["topic"] == **topic && it["hits"] == 0));
             if !self.profile.written.is_empty() {
-                return Err(self.missed(fault));
+                return Err(self.missed(action));
             }
         }
+        if action == Action::RunTwo && outcome != Outcome::Ok {
+            self.check_twins(&difference)?;
+        }
         let (evidence, fix) = self.explain(fault, &blow, outcome, &difference, expectation);
-        let last_lines = if is_stuck { self.launcher.last_lines() } else { Vec::new() };
+        let last_lines =
+            if is_stuck || self.is_zombie_stuck { self.last_lines() } else { Vec::new() };
         if is_stuck && !self.supervisor.keeps_exiting() {
-            self.kill_service()?;
-            self.launcher.note("Killed the service, because it is stuck.");
-            self.end_sessions()?;
-            self.start_service()?;
-            if !self.await_end(expectation, rules)?.1 {
+            self.kill_instance(FIRST)?;
+            self.note(&format!("Killed the {}, because it is stuck.", self.supervisor.name(FIRST)));
+            self.restart()?;
+            if !self.await_end(expectation, rules, Duration::ZERO)?.1 {
                 outcome = Outcome::StuckUntilRestarted;
             }
         }
-        Ok(Finding { outcome, difference, evidence, fix, last_lines, ..Finding::of(fault) })
+        let detail = blow
+            .lasted
+            .map(|it| format!("errors for {:.1} s", it.as_secs_f64()))
+            .unwrap_or_default();
+        let gaps = std::mem::take(&mut self.gaps);
+        Ok(Finding {
+            outcome,
+            difference,
+            evidence,
+            fix,
+            last_lines,
+            detail,
+            gaps,
+            ..Finding::of(fault)
+        })
+    }
+
+    /// Gives the service some time to read again after a fault.
+    pub(super) fn await_reading(&mut self) -> Result<(), Error> {
+        let is_reading = |run: &mut Self| {
+            run.supervisor.has_finished() && run.caught_up_since().is_some()
+                || run.is_fetched() && run.are_groups_stable()
+        };
+        self.wait(RECOVERY + 2 * self.profile.startup, &mut |run| Ok(is_reading(run))).map(drop)
+    }
+
+    /// Refuses to blame two instances that have failed without a fault, if the way in which the test runs them can
+    /// be the cause. Production may give them other ids, and a query may reach only the first one's results.
+    fn check_twins(&self, difference: &Difference) -> Result<(), Error> {
+        if let Some(fencing) = self.fencing() {
+            return Err(cannot_run_twice(&format!(
+                "Two instances fail even without a fault. {fencing}"
+            )));
+        } else if difference.missing.iter().any(|it| it.0 == Source::Lines) {
+            return Err(cannot_run_twice(
+                "Even without a fault, --results prints other results for two instances than for one. It must print those of both.",
+            ));
+        }
+        Ok(())
     }
 
     /// Returns the error for a fault that has not fired, and prepares the profile for another attempt.
-    fn missed(&mut self, fault: &Fault) -> Error {
-        let is_of_writes =
-            matches!(fault.action, Action::FailWrite { .. } | Action::Kill(Moment::DuringWrite));
+    fn missed(&mut self, action: Action) -> Error {
+        let is_of_writes = matches!(
+            action,
+            Action::FailWrite(_)
+                | Action::FailAllWrites(_)
+                | Action::RetryFirstWrite
+                | Action::Kill(Moment::DuringWrite)
+        );
         (self.has_fired, self.profile.skips_warm_up) = (false, is_of_writes);
         let request = if is_of_writes {
             format!("a write to {}", self.profile.written.join(" or "))
@@ -78,14 +130,17 @@ impl Run<'_> {
 
     /// Waits until the results are final. Returns how they differ, and true if the service is stuck.
     ///
-    /// Complete results end the wait early. A missing one is called lost only after the full wait.
+    /// Complete results end the wait early. A missing one is called lost only after the full wait, and a service that
+    /// has not committed its input gets at least `backoff` to produce it.
     fn await_end(
         &mut self,
         expectation: &Expectation,
         rules: Rules,
+        backoff: Duration,
     ) -> Result<(Difference, bool), Error> {
         let start = self.now();
         let mut compared: Option<(Duration, Difference)> = None;
+        let mut patience = self.profile.patience();
         // The limit is for a service whose results never stop changing.
         let deadline = start + self.profile.patience() * super::MAX_EXTENSIONS;
         loop {
@@ -95,9 +150,9 @@ impl Run<'_> {
                 self.poll_lines()?;
             }
             let is_overdue = self.now() > deadline;
-            let is_stalled = caught_up.is_none()
-                && (self.since(self.times.progress.max(start)) > self.profile.patience()
-                    || self.supervisor.keeps_exiting());
+            let standstill = self.since(self.times.progress.max(start));
+            let is_stalled =
+                caught_up.is_none() && (standstill > patience || self.supervisor.keeps_exiting());
             let silence =
                 caught_up.map_or(Duration::ZERO, |since| self.since(since.max(self.times.result)));
             if silence < STILL && !is_stalled && !is_overdue {
@@ -114,6 +169,10 @@ impl Run<'_> {
                 // A service that skips records it has seen need not commit them.
                 let is_stuck = !difference.missing.is_empty() && caught_up.is_none()
                     || self.supervisor.keeps_exiting();
+                if is_stuck && patience < backoff && !self.supervisor.keeps_exiting() {
+                    patience = backoff;
+                    continue;
+                }
                 return Ok((difference, is_stuck));
             }
             compared = Some((self.times.result, difference.clone()));

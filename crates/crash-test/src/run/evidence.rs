@@ -1,11 +1,12 @@
 //! Explains a failure with what the broker has seen, and chooses the usual fix.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use ottla_types::{Sort as _, TopicPartition};
 
 use super::Run;
-use crate::faults::{Action, BadRecord, Fault, Moment};
+use crate::faults::{Action, BadRecord, Effect, Fault, Moment};
 use crate::judge::{Difference, Expectation, Source, listed};
 use crate::report::{Outcome, counted};
 use crate::watch::Commits;
@@ -17,6 +18,23 @@ const USE_TRANSACTIONS: &str = "Every record can arrive twice. Write the results
 const USE_EXACTLY_ONCE: &str = "Set processing.guarantee=exactly_once_v2.";
 const DO_NOT_HANG: &str = "After an error that the service cannot handle, let the process exit, so that its supervisor restarts it.";
 const DO_NOT_RETRY_COMMITS: &str = "Do not retry a commit that was refused after a rebalance. Poll again, and the consumer rejoins its group.";
+const SET_ACKS: &str =
+    "Set acks=all, and commit an offset only after the record's writes are acknowledged.";
+const NO_AUTO_COMMIT: &str =
+    "If the client commits automatically, as with enable.auto.commit, turn that off.";
+const REMEMBER_LAST: &str = "The records were not committed, so the service skipped them or needed state that it had lost. Mark a record as seen only after its results are safe, and keep state in a store that survives a restart.";
+const REWIND: &str = "After a transaction fails, seek back to the committed offsets or exit. Do not go on with the next record.";
+const FENCE_COMMITS: &str = "Send the consumer's group metadata with the offsets of each transaction, so that the broker refuses those of an expelled member.";
+const RELOAD_STATE: &str =
+    "Drop the state of a partition when it is revoked, and load it again when it is assigned.";
+const REFUSE_OLD_WRITES: &str = "An expelled instance can still write. Use transactions, or store an offset or a version with each result, and refuse older ones.";
+const REJOIN: &str =
+    "When a consumer has lost its partitions, poll again so that it rejoins its group, or exit.";
+const KEEP_ORDER: &str = "Finish each record of a key before the next one, also when it has to be retried, and set enable.idempotence=true.";
+
+/// A producer or a static member gets these errors when another one has taken its id.
+const FENCING_ERRORS: [&str; 4] =
+    ["PRODUCER_FENCED", "INVALID_PRODUCER_EPOCH", "FENCED_INSTANCE_ID", "UNRELEASED_INSTANCE_ID"];
 
 /// A blow is a fault that has fired, with the committed offsets around it.
 pub struct Blow {
@@ -26,6 +44,8 @@ pub struct Blow {
     pub before: Commits,
     /// The offsets when it ended.
     pub during: Commits,
+    /// How long the writes have failed, if they all did.
+    pub lasted: Option<Duration>,
 }
 
 /// Returns the first offset that is higher in `later`, as the start of a sentence.
@@ -44,42 +64,59 @@ impl Run<'_> {
         outcome: Outcome,
         difference: &Difference,
         expectation: &Expectation,
-    ) -> (Vec<String>, &'static str) {
+    ) -> (Vec<String>, String) {
         if outcome == Outcome::Ok {
-            return (Vec::new(), "");
+            return Default::default();
         }
         let (skipped, repeated) = (self.skipped_records(), self.repeated_records());
+        let is_lines = |it: &(Source, _)| it.0 == Source::Lines;
+        let has_lines =
+            difference.forbidden_duplicates.iter().chain(&difference.unexpected).any(is_lines);
         let has_too_much =
             outcome == Outcome::Duplicated || outcome == Outcome::Wrong && repeated.is_some();
-        let fix = match outcome {
-            Outcome::StuckForGood if matches!(blow.action, Action::Insert(_)) => fault.fix,
-            Outcome::StuckForGood if blow.action == Action::Expel => DO_NOT_RETRY_COMMITS,
-            Outcome::StuckForGood => DO_NOT_HANG,
+        let unacknowledged = difference.missing.iter().find_map(|(source, _)| match source {
+            Source::Topic(topic) if self.profile.weak_acks.get(topic) == Some(&0) => Some(topic),
+            _ => None,
+        });
+        let is_stuck = matches!(outcome, Outcome::StuckForGood | Outcome::StuckUntilRestarted);
+        let fix = match (outcome, blow.action) {
+            (Outcome::StuckForGood, Action::Insert(_)) => fault.fix,
+            _ if is_stuck && self.retries_commits() => DO_NOT_RETRY_COMMITS,
+            _ if is_stuck && self.is_zombie_stuck => REJOIN,
+            _ if is_stuck => DO_NOT_HANG,
+            (_, Action::RetryFirstWrite | Action::RepeatInput) => fault.fix,
+            (Outcome::OutOfOrder, _) => KEEP_ORDER,
             _ if skipped.is_some() && self.profile.committed.is_empty() => USE_A_GROUP,
             _ if skipped.is_some() => START_AT_EARLIEST,
-            _ if has_too_much && self.profile.is_streams => USE_EXACTLY_ONCE,
-            _ if has_too_much
-                && difference
-                    .forbidden_duplicates
-                    .iter()
-                    .chain(&difference.unexpected)
-                    .any(|it| it.0 == Source::Lines) =>
+            (Outcome::Wrong | Outcome::Duplicated, _)
+                if self.profile.is_streams && !self.profile.has_transactions =>
             {
-                BE_IDEMPOTENT
+                USE_EXACTLY_ONCE
+            }
+            (Outcome::Wrong, Action::Scale | Action::RunTwo) => RELOAD_STATE,
+            (Outcome::Wrong, Action::Zombie) => REFUSE_OLD_WRITES,
+            _ if has_too_much && has_lines => BE_IDEMPOTENT,
+            (Outcome::Duplicated, Action::Zombie) if self.profile.commits_in_transactions => {
+                FENCE_COMMITS
             }
             _ if has_too_much => USE_TRANSACTIONS,
-            _ => fault.fix,
+            _ if unacknowledged.is_some() => SET_ACKS,
+            _ => "",
         };
+        let fix = if fix.is_empty() { self.fix_for_loss(fault, blow) } else { fix.to_owned() };
         let mut evidence = vec![self.describe(blow, outcome)];
-        evidence.extend(self.supervisor.exits.filter(|it| !it.1.success()).map(
-            |(count, status)| {
-                format!(
-                    "The service exited {} ({status}).",
-                    if count == 1 { "once".to_owned() } else { format!("{count} times") }
-                )
-            },
-        ));
-        if outcome == Outcome::StuckForGood {
+        evidence.extend(self.exits());
+        evidence.extend(
+            unacknowledged.map(|it| {
+                format!("It writes to {it} with acks=0, so it never learns of a failure.")
+            }),
+        );
+        if self.is_zombie_stuck {
+            evidence.push(
+                "The first instance has neither joined its group again nor exited.".to_owned(),
+            );
+        }
+        if is_stuck {
             evidence.extend(self.standstill());
         } else {
             evidence.extend(if has_too_much { repeated } else { skipped.or(repeated) });
@@ -90,9 +127,65 @@ impl Run<'_> {
                 let letters = counted(difference.dead_letters, "dead letter");
                 evidence.push(format!("The service wrote {letters}, but none has the input record of a missing result."));
             }
-            evidence.extend(examples(difference, expectation));
+            evidence.extend(examples(outcome, difference, expectation));
         }
         (evidence, fix)
+    }
+
+    /// Chooses the fix for lost results by what the service has committed.
+    fn fix_for_loss(&self, fault: &Fault, blow: &Blow) -> String {
+        let has_committed = |later| first_commit(&blow.before, later).is_some();
+        let has_failed_transaction =
+            self.watch.errors.keys().any(|it| it.0.contains("Txn")) || self.fencing().is_some();
+        match blow.action {
+            Action::Kill(_) | Action::Stop
+                if !has_committed(&blow.during)
+                    && self.supervisor.restart.is_some()
+                    && self.repeated_records().is_some() =>
+            {
+                REMEMBER_LAST.to_owned()
+            }
+            _ if self.profile.commits_in_transactions && has_failed_transaction => {
+                REWIND.to_owned()
+            }
+            Action::Insert(_) | Action::FeedAhead { .. } | Action::Scale | Action::RunTwo => {
+                fault.fix.to_owned()
+            }
+            _ if self.profile.may_auto_commit() => format!("{} {NO_AUTO_COMMIT}", fault.fix),
+            _ => fault.fix.to_owned(),
+        }
+    }
+
+    /// Returns true if the broker has refused more commits than one rebalance explains.
+    fn retries_commits(&self) -> bool {
+        self.watch.errors.iter().any(|((api, _), count)| api == "OffsetCommit" && *count > 3)
+    }
+
+    /// Says which instance has exited with a failure, and how often.
+    pub(super) fn exits(&self) -> Option<String> {
+        let instances = self.supervisor.instances.iter().enumerate();
+        let sentences = Vec::from_iter(instances.filter_map(|(index, instance)| {
+            let exit = instance
+                .last_exit
+                .as_ref()
+                .filter(|it| !it.is_success() || self.supervisor.has_second())?;
+            let times = match instance.exit_count {
+                1 => "once".to_owned(),
+                count => format!("{count} times"),
+            };
+            Some(format!("The {} exited {times} ({}).", self.supervisor.name(index), exit.0))
+        }));
+        (!sentences.is_empty()).then(|| sentences.join(" "))
+    }
+
+    /// Says that one instance has taken an id of the other, if the broker's errors show that.
+    pub(super) fn fencing(&self) -> Option<String> {
+        let (api, error) = self.watch.errors.keys().find(|it| FENCING_ERRORS.contains(&&*it.1))?;
+        let setting =
+            if error.contains("INSTANCE") { "group.instance.id" } else { "transactional.id" };
+        Some(format!(
+            "The broker answered {api} with {error}, as it does when two instances have the same {setting}."
+        ))
     }
 
     /// Says what the fault did, and what the service committed meanwhile.
@@ -111,8 +204,19 @@ impl Run<'_> {
             (Action::Stop, Some(commit)) => format!("The service got SIGTERM in the middle of a batch. {commit} before it ended."),
             (Action::Stop, None) => "The service got SIGTERM in the middle of a batch.".to_owned(),
             (Action::Expel, _) => "The service's session expired in the middle of a batch, as it does after a long pause.".to_owned(),
-            (Action::FailWrite { effect: "error", error }, _) => format!("The broker refused a write to {topics} with {error}.{went_on}"),
-            (Action::FailWrite { error, .. }, _) => format!("The broker stored a write to {topics}, but answered with {error}."),
+            (Action::KillWhenCaughtUp, _) => "The service was killed each time that it had committed all its input so far.".to_owned(),
+            (Action::FeedAhead { .. }, _) => format!("The service was killed after it had read all of {}, and before the rest of its other input arrived.", self.ahead.as_deref().unwrap_or_default()),
+            (Action::FailWrite(Effect::Error(error)), _) => format!("The broker refused a write to {topics} with {}.{went_on}", error.name()),
+            (Action::FailWrite(_), _) => format!("The broker stored a write to {topics}, but answered with REQUEST_TIMED_OUT."),
+            (Action::FailAllWrites(error), _) => {
+                let seconds = blow.lasted.unwrap_or_default().as_secs_f64();
+                format!("For {seconds:.1} s, the broker answered the writes to all topics with {}.{went_on}", error.name())
+            }
+            (Action::RetryFirstWrite, _) => format!("A write to {topics} failed with an error that clients retry, and the writes behind it succeeded."),
+            (Action::RepeatInput, _) => "Records arrived twice, as they do when their producer retries.".to_owned(),
+            (Action::Scale, _) => "A second instance joined while the first had unfinished records, and was later stopped with SIGTERM.".to_owned(),
+            (Action::Zombie, _) => "The first instance froze with records that it had just fetched, and woke up after a second one had processed them.".to_owned(),
+            (Action::RunTwo | Action::Check(_), _) => "Two instances shared the partitions, and failed even without a fault.".to_owned(),
             (Action::BrokerAway, _) => format!("The broker was unavailable for a second.{went_on}"),
             (Action::DatabaseAway, Some(commit)) => format!("{commit} while the database was away."),
             (Action::DatabaseAway, None) => format!("The database was away for a few seconds.{went_on}"),
@@ -189,11 +293,15 @@ impl Run<'_> {
 }
 
 /// Shows the first result of the kind that has decided the outcome.
-fn examples(difference: &Difference, expectation: &Expectation) -> Vec<String> {
+fn examples(outcome: Outcome, difference: &Difference, expectation: &Expectation) -> Vec<String> {
     let kind = |source: &Source| match source {
         Source::Topic(topic) => format!("record in {topic}"),
         Source::Lines => "line".to_owned(),
     };
+    if let (Outcome::OutOfOrder, Some((source, item))) = (outcome, difference.out_of_order.first())
+    {
+        return vec![format!("First {} that came too early: {item}", kind(source))];
+    }
     if let Some(found @ (source, item)) = difference.unexpected.first() {
         let mut lines = vec![format!("First wrong {}: {item}", kind(source))];
         if let Some((expected, fields)) = expectation.counterpart(difference, found) {

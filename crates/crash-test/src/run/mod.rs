@@ -2,12 +2,14 @@
 //!
 //! Everything happens on one thread. Each wait calls [`Run::tick`], which looks at the broker, and restarts
 //! the service if it has ended. `baseline.rs` has the runs without faults, `injection.rs` places a fault,
-//! `ending.rs` waits for its outcome, `evidence.rs` explains a failure, and `lines.rs` runs `--results`.
+//! `instances.rs` one with two instances, `ending.rs` waits for its outcome, `evidence.rs` explains a failure, and
+//! `lines.rs` runs `--results`.
 
 mod baseline;
 mod ending;
 mod evidence;
 mod injection;
+mod instances;
 mod lines;
 mod supervisor;
 
@@ -15,24 +17,28 @@ use std::path::Path;
 use std::time::Duration;
 
 use ottla_client::groups;
+use ottla_system::sys::clock::wall_now;
 use ottla_types::{SortedSet, TopicPartition};
 
+pub use self::instances::cannot_run_twice;
 use self::lines::Lines;
 pub use self::lines::LinesGuard;
-use self::supervisor::Supervisor;
+use self::supervisor::{FIRST, SECOND, Supervisor};
 use crate::control::Control;
 use crate::input::{Input, InputRecord, WAVES};
 use crate::judge::{Results, Source};
 use crate::processes::{Launcher, Timer};
 use crate::profile::Profile;
+use crate::report::counted;
+use crate::timeline::{Event, Lane, Timeline};
 use crate::watch::Watch;
 use crate::{Error, Options};
 
 /// The broker is asked this often, and less often once nothing has happened for a second.
 const TICK: Duration = Duration::from_millis(20);
 const SLOW_TICK: Duration = Duration::from_millis(100);
-/// A service may take this long until it fetches, because its command can include a build.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// A client that has failed a TLS or SASL handshake gets this long to connect in another way.
+const MISMATCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Once the service fetches, its other consumers get this long to find their places.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A wait ends after this many times its limit, even if the service keeps making progress.
@@ -76,14 +82,19 @@ pub struct Run<'s> {
     /// True once the run's fault has fired everywhere.
     pub has_fired: bool,
     supervisor: Supervisor,
-    /// It starts the run's processes, and has the service's log.
-    pub launcher: Launcher,
+    launcher: Launcher,
     watch: Watch,
     lines: Lines,
     times: Times,
     /// The number of records that have been fed, and the next wave.
     fed: usize,
     wave: usize,
+    /// The input topic that has got all its waves already.
+    ahead: Option<String>,
+    /// True if the first instance has neither rejoined its group nor exited after it was frozen.
+    is_zombie_stuck: bool,
+    /// What the run's fault was meant to cover, and has not.
+    gaps: Vec<String>,
     control: Control,
 }
 
@@ -116,8 +127,36 @@ impl<'s> Run<'s> {
             times,
             fed: 0,
             wave: 0,
+            ahead: None,
+            is_zombie_stuck: false,
+            gaps: Vec::new(),
             control,
         })
+    }
+
+    /// Returns the last lines of the instance that has most likely failed.
+    pub fn last_lines(&self) -> Vec<String> {
+        let [first, second] = &self.supervisor.instances;
+        let is_missing =
+            self.supervisor.has_second() && !second.is_absent && !self.watch.has_member_of(SECOND);
+        let is_second = second.exit_count > first.exit_count || is_missing && first.exit_count == 0;
+        self.launcher.last_lines(if is_second && !self.is_zombie_stuck { SECOND } else { FIRST })
+    }
+
+    /// Returns true if an instance has exited by itself.
+    pub fn has_exits(&self) -> bool {
+        self.supervisor.exit_count() > 0
+    }
+
+    /// Returns what has happened so far.
+    pub fn timeline(&self) -> &Timeline {
+        &self.watch.timeline
+    }
+
+    /// Tells the readers of the logs and of the timeline what is happening to the service.
+    fn note(&mut self, text: &str) {
+        self.launcher.note(text);
+        self.watch.timeline.add(Event::at(wall_now().0, Lane::Note, text.to_owned()));
     }
 
     fn now(&self) -> Duration {
@@ -133,15 +172,21 @@ impl<'s> Run<'s> {
         let is_idle = self.since(self.times.progress.max(self.times.result).max(self.times.lookup))
             > Duration::from_secs(1);
         self.setting.timer.pause(if is_idle { SLOW_TICK } else { TICK })?;
+        self.observe()
+    }
+
+    fn observe(&mut self) -> Result<(), Error> {
         (self.setting.on_tick)();
-        // What the service did before it ended must be known when its end is judged.
-        let exit = self.supervisor.exit_status()?;
+        self.launcher.limit_logs()?;
+        // What an instance did before it ended must be known when its end is judged.
+        let exits = self.supervisor.take_exits();
         self.look()?;
-        self.supervise(exit)
+        exits.into_iter().enumerate().try_for_each(|(index, exit)| self.supervise(index, exit))
     }
 
     fn look(&mut self) -> Result<(), Error> {
-        let (news, now) = (self.watch.update(&mut self.control)?, self.now());
+        let news = self.watch.update(&mut self.control, &mut |port| self.supervisor.owner(port))?;
+        let now = self.now();
         if news.result {
             self.note_result();
         }
@@ -215,6 +260,8 @@ impl<'s> Run<'s> {
     }
 
     fn feed(&mut self, records: &[&InputRecord]) -> Result<(), Error> {
+        let text = format!("Fed {}", counted(records.len(), "record"));
+        self.watch.timeline.add(Event::at(wall_now().0, Lane::Input, text));
         self.control.produce(records)?;
         self.fed += records.len();
         let now = self.now();
@@ -228,23 +275,27 @@ impl<'s> Run<'s> {
     fn feed_waves_before(&mut self, end: usize) -> Result<(), Error> {
         debug_assert!(end <= WAVES);
         let input = self.setting.input;
-        let records = Vec::from_iter((self.wave..end).flat_map(|wave| input.wave(wave)));
+        let mut records = Vec::from_iter((self.wave..end).flat_map(|wave| input.wave(wave)));
+        records.retain(|it| Some(&*it.partition.topic) != self.ahead.as_deref());
         self.wave = self.wave.max(end);
         if records.is_empty() { Ok(()) } else { self.feed(&records) }
     }
 
-    /// Returns an input partition that the service's current process has not fetched at all.
-    fn unread_partition(&self) -> Option<&'s TopicPartition> {
-        let started = self.supervisor.started_ms;
-        self.setting.input.partitions().find(|it| self.watch.position(it, started).is_none())
+    /// Returns the offset up to which the service's current processes have fetched a partition.
+    fn position(&self, partition: &TopicPartition) -> Option<i64> {
+        let fetches = self.watch.fetches.iter().filter(|it| it.partition == *partition);
+        fetches.filter(|it| self.supervisor.is_current(it)).map(|it| it.next).max()
     }
 
-    /// Returns true if the service's current process has fetched all input so far.
+    /// Returns an input partition that the service's current processes have not fetched at all.
+    fn unread_partition(&self) -> Option<&'s TopicPartition> {
+        self.setting.input.partitions().find(|it| self.position(it).is_none())
+    }
+
+    /// Returns true if the service's current processes have fetched all input so far.
     fn is_fetched(&self) -> bool {
-        self.setting.input.partitions().all(|it| {
-            let end = self.watch.logs.get(it).map_or(0, |log| log.end);
-            self.watch.position(it, self.supervisor.started_ms) >= Some(end)
-        })
+        let end = |partition| self.watch.logs.get(partition).map_or(0, |log| log.end);
+        self.setting.input.partitions().all(|it| self.position(it) >= Some(end(it)))
     }
 
     /// Returns the groups and topics for which commits are expected.
@@ -290,13 +341,21 @@ impl<'s> Run<'s> {
     fn begin(&mut self, guard: &mut LinesGuard, quiet: Duration) -> Result<(), Error> {
         self.reset_database(guard)?;
         let start = self.now();
-        self.start_service()?;
+        self.start_instance(FIRST)?;
         // A service that ends when it has read everything need not fetch from an empty topic.
         let has_finished = |run: &Self| run.supervisor.has_finished() && !run.watch.apis.is_empty();
-        if !self.wait(START_TIMEOUT, &mut |run| {
-            Ok(run.unread_partition().is_none() || has_finished(run) || run.skips_a_partition())
-        })? || self.unread_partition().is_some() && !has_finished(self)
-        {
+        let is_refused = |run: &Self| {
+            run.watch.fetches.is_empty()
+                && run.since(start) > MISMATCH_TIMEOUT
+                && run.control.mismatch().is_some()
+        };
+        self.wait(self.setting.options.start_timeout, &mut |run| {
+            Ok(run.unread_partition().is_none()
+                || has_finished(run)
+                || run.skips_a_partition()
+                || is_refused(run))
+        })?;
+        if self.unread_partition().is_some() && !has_finished(self) {
             return Err(Error::Unjudged(self.why_not_reading()));
         }
         self.profile.startup = self.profile.startup.max(self.since(start));
@@ -328,13 +387,45 @@ impl<'s> Run<'s> {
     fn why_not_reading(&self) -> String {
         let servers = &self.control.broker.servers;
         let partition = self.unread_partition().map(ToString::to_string).unwrap_or_default();
-        if self.watch.apis.is_empty() {
+        let address = format!(
+            "To put the broker's address into the environment variable that it reads, use --env NAME. If its address is fixed, use --port.{}",
+            self.control.broker.advice_for_containers
+        );
+        let seconds = self.setting.options.start_timeout.as_secs_f64();
+        let timeout = "If it needs longer to start, raise --start-timeout.";
+        let is_failure = |line: &String| {
+            let line = line.to_lowercase();
+            [
+                "refused",
+                "resolve",
+                "unreachable",
+                "disconnected",
+                "not be established",
+                "no brokers",
+            ]
+            .iter()
+            .any(|it| line.contains(it))
+        };
+        let may_be_starting = !self.has_exits() && !self.last_lines().iter().any(is_failure);
+        if let Some(hint) = self.control.mismatch() {
             format!(
-                "The service never connected to {servers}. To put this address into the environment variable that it reads, use --env NAME. If its address is fixed, use --port.{}",
-                self.control.broker.advice_for_containers
+                "The service reached the broker, but its handshake failed. {hint} For a listener with TLS and SASL, use --sasl-ssl."
             )
+        } else if self.watch.apis.is_empty() && may_be_starting {
+            format!(
+                "The service is running, but has not connected to {servers} within {seconds} s. {timeout} Otherwise it uses another address. {address}"
+            )
+        } else if self.watch.apis.is_empty() {
+            format!("The service never connected to {servers}. {address}")
         } else if self.watch.apis.contains("ShareFetch") {
             "The service uses a share group, and a crash test can judge only consumers with offsets.".to_owned()
+        } else if may_be_starting
+            && !self.watch.apis.contains("Fetch")
+            && self.watch.member_of.is_empty()
+        {
+            format!(
+                "The service has connected, but has not begun to read within {seconds} s. {timeout}"
+            )
         } else {
             format!(
                 "The service never fetched {partition}. Check the topic in --input. If the service needs other topics or another number of partitions, define them with --seed."
@@ -356,6 +447,6 @@ impl<'s> Run<'s> {
 
 impl Drop for Run<'_> {
     fn drop(&mut self) {
-        let _ = self.kill_service();
+        let _ = [FIRST, SECOND].map(|index| self.kill_instance(index));
     }
 }

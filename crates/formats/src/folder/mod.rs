@@ -11,7 +11,6 @@ pub mod names;
 pub mod offset_metadata;
 mod records;
 mod schema_ids;
-mod single_file;
 mod subject_cache;
 pub mod subjects;
 #[cfg(test)]
@@ -85,6 +84,20 @@ pub struct Folder {
 }
 
 impl Folder {
+    /// Returns a folder without topics and schemas.
+    pub fn empty() -> Self {
+        Self {
+            path: Default::default(),
+            topics: SortedMap::new(),
+            subjects: Subjects::default(),
+            warnings: Vec::new(),
+            unread_data: Vec::new(),
+            used_ids: Default::default(),
+            schema_ids: Default::default(),
+            schema_checksums: Default::default(),
+        }
+    }
+
     /// `table` has the settings that topics can have.
     pub fn open(path: &Path, table: &Table) -> Result<Self> {
         Self::open_with(path, table, &mut SubjectCache::default())

@@ -21,7 +21,7 @@ const VENDORS: [&str; 3] = ["aiven.", "confluent.", "redpanda."];
 pub struct Topic {
     pub definition: TopicAtStart,
     /// Keys are placed by this hash, if the line names a partitioner.
-    pub(super) hash: Option<KeyHash>,
+    pub hash: Option<KeyHash>,
     pub(super) line: usize,
     pub(super) records: Option<PathBuf>,
     pub(super) offsets: Vec<Row>,

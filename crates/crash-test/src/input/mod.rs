@@ -3,14 +3,17 @@
 //! Each partition's records are cut into four waves, so that every wave reaches every partition and the
 //! records of a key keep their order.
 
-use std::path::Path;
+mod file;
 
-use ottla_formats::folder::{Folder, Target};
-use ottla_records::batch::batches;
-use ottla_records::record::Records;
+use ottla_client::partitioner::KeyHash;
+use ottla_operations::write::{
+    Buffers, OwnPartitions, WriteError, WriteOptions, WritePlan, content_size,
+};
 use ottla_types::{SortedMap, SortedSet, Timestamp, TopicPartition};
 
+pub use self::file::InputFile;
 use crate::Error;
+use crate::control::Control;
 use crate::faults::BadRecord;
 use crate::judge::item::{Item, text_of};
 
@@ -18,8 +21,6 @@ use crate::judge::item::{Item, text_of};
 pub const WAVES: usize = 4;
 const MAX_RECORDS: usize = 100_000;
 const MAX_BYTES: usize = 64 << 20;
-/// The reader gives this time to records without one. They get the time at which they are fed.
-const NO_TIME: Timestamp = Timestamp(1 << 50);
 /// It is one word that no input has, so that a word count does not mix it up with others.
 const GARBAGE: &[u8] = b"garbage7f3a";
 
@@ -45,46 +46,75 @@ pub struct Input {
     bytes: usize,
 }
 
+fn too_large() -> String {
+    format!(
+        "the input can have {MAX_RECORDS} records and {} MiB. A few dozen records are enough",
+        MAX_BYTES >> 20
+    )
+}
+
 impl Input {
-    /// Adds the records of a file, encoded with the schemas of the seed.
-    pub fn read(
+    /// Adds the records of a file as the write plan encodes and places them. `hash` is the one that the seed names
+    /// for the topic.
+    pub fn add(
         &mut self,
-        seed: &Folder,
+        control: &mut Control,
         topic: &str,
-        file: &Path,
-        target: Target,
+        file: &InputFile,
+        hash: Option<KeyHash>,
     ) -> Result<(), Error> {
-        let before = self.len();
-        let read = seed.read_file(topic, file, target, NO_TIME, &mut |chunk| {
-            self.bytes += chunk.batches.len();
-            let records = self.partitions.entry(chunk.name.clone()).or_default();
-            for batch in batches(&chunk.batches).flatten() {
-                for record in Records::new(batch.header(), batch.payload()).flatten() {
-                    let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
-                    records.push(InputRecord {
-                        partition: chunk.name.clone(),
-                        key: owned(record.key),
-                        value: owned(record.value),
-                        headers: record.headers.iter().map(|it| (it.0.to_vec(), owned(it.1))).collect(),
-                        timestamp: Some(record.timestamp).filter(|time| *time != NO_TIME),
-                    });
-                }
-            }
-            if self.len() > MAX_RECORDS || self.bytes > MAX_BYTES {
-                return Err(format!("the input can have {MAX_RECORDS} records and {} MiB. A few dozen records are enough", MAX_BYTES >> 20));
-            }
-            Ok(())
-        });
-        self.partitions.retain(|_, records| !records.is_empty());
-        match read {
-            Ok(_) if self.len() == before => {
-                Err(Error::Usage(format!("{} has no records", file.display())))
-            }
-            Err(reason) if reason.contains("unknown field") => Err(Error::Usage(format!(
-                r#"{reason}. Each line is a whole record, such as {{"key":"c1","value":{{"order":1}}}}"#
-            ))),
-            read => read.map(drop).map_err(Error::Usage),
+        let failed = |place, error| match error {
+            WriteError::Refused(refusal) => file.error(place, &refusal.reason),
+            WriteError::Client(error) => error.into(),
+        };
+        // Odd records can do no harm in a temporary broker, and may be what the user wants to test.
+        let options = WriteOptions {
+            own_partitions: OwnPartitions::Kept,
+            replaces_ids: true,
+            collects_refusals: true,
+            ..WriteOptions::default()
+        };
+        let (registry, first) = (control.registry(), file.entries[0].0);
+        let producer = control.producer(topic)?;
+        let mut plan = WritePlan::new(producer, topic, true, registry, options)
+            .map_err(|it| failed(first, it))?;
+        for (place, entry) in &file.entries {
+            plan.check(producer, &entry.to_write()).map_err(|it| failed(*place, it))?;
         }
+        plan.decide(producer, true).map_err(|it| failed(first, it))?;
+        // Records without a key take turns, in as many partitions as they can give a record in each wave.
+        let is_free = |entry: &&(_, file::Entry)| {
+            entry.1.to_write().partition.is_none() && entry.1.to_write().record.key.is_none()
+        };
+        let (count, free) =
+            (producer.partition_count(), file.entries.iter().filter(is_free).count());
+        let mut turns = (0..count.min((free / WAVES).max(1) as i32)).cycle();
+        for (place, entry) in &file.entries {
+            let (input, mut buffers) = (entry.to_write(), Buffers::default());
+            let placed =
+                plan.place(producer, &input, &mut buffers).map_err(|it| failed(*place, it))?;
+            let by_seed = hash.zip(placed.record.key).map(|(hash, key)| hash.partition(key, count));
+            let index = input.partition.or(by_seed).or(placed.partition).or_else(|| turns.next());
+            let partition = TopicPartition::new(topic, index.unwrap_or_default());
+            self.bytes += content_size(&placed.record);
+            let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
+            self.partitions.entry(partition.clone()).or_default().push(InputRecord {
+                partition,
+                key: owned(placed.record.key),
+                value: owned(placed.record.value),
+                headers: placed
+                    .record
+                    .headers
+                    .iter()
+                    .map(|it| (it.0.to_vec(), owned(it.1)))
+                    .collect(),
+                timestamp: placed.timestamp,
+            });
+            if self.len() > MAX_RECORDS || self.bytes > MAX_BYTES {
+                return Err(file.error(*place, &too_large()));
+            }
+        }
+        Ok(())
     }
 
     /// Refuses an input that is too small for the waves.
@@ -116,6 +146,12 @@ impl Input {
     /// Returns all records, one partition after the other.
     pub fn all(&self) -> Vec<&InputRecord> {
         self.partitions.values().flatten().collect()
+    }
+
+    /// Returns a number for each record of [`Self::all`] that is equal for those of one partition.
+    pub fn partition_numbers(&self) -> Vec<usize> {
+        let lists = self.partitions.values().enumerate();
+        lists.flat_map(|(index, records)| std::iter::repeat_n(index, records.len())).collect()
     }
 
     /// Returns all records, taking one from each partition in turn and the last partition first. A service then
