@@ -1,7 +1,8 @@
 """Writes the contents of `seeds-*.tar.xz`, or tells what a broker serves from them.
 
 An archive has a folder that is `written` by hand, one that the release has `exported`, and the `data` that it has seeded from the export.
-Since 22a106d, it also has an export with `decoded` records. Since 59a5dbf, one of its offsets has the metadata of Kafka Streams."""
+Since 22a106d, it also has an export with `decoded` records. Since 59a5dbf, one of its offsets has the metadata of Kafka Streams.
+Since d7a5e28, settings have units, and the decoded export is marked as partial."""
 
 import json
 import re
@@ -22,7 +23,8 @@ FLAGS = [f"--override=offsets.retention.minutes={2**31 - 1}", "--override=offset
 LAST_FIXED_TIMESTAMP = 1_750_000_000_000
 USER = '{"type": "record", "name": "User", "fields": [{"name": "name", "type": "string"}%s]}'
 WRITTEN = {
-    "topics.txt": "# The shop\r\nusers:3:1:compact\r\n\r\norders:2 retention.ms=3600000 max.message.bytes=54321\r\nevents\r\nplain:2\r\nempty:4\r\ndocuments\r\nreadings\r\n",
+    "topics.txt": "# The shop\r\nusers:3:1:compact\r\n\r\norders:2 retention.ms=3600000 max.message.bytes=54321\r\nevents\r\nplain:2\r\n"
+                  "empty:4 retention.ms=7d max.message.bytes=2MiB\r\ndocuments\r\nreadings\r\n",
     "subjects.jsonl": r"""{"config": {"compatibilityLevel": "FULL"}}
 {"subject": "users-value", "config": {"compatibilityLevel": "NONE"}}
 {"subject": "users-value", "version": 1, "id": 17, "file": "schemas/users-value/1.avsc", "metadata": {"properties": {"owner": "shop"}}}
@@ -93,7 +95,7 @@ def write(binary: Path, directory: Path) -> None:
         tool(binary, "consume", "plain", "--group=readers", "--stop-at-end", "--json", server)
         # One partition then begins after offset 0.
         tool(binary, "export", exported, "--last=2", "--all-records-of=users,plain", "--groups", server, "--schema-registry", node["schema_registry"])
-        tool(binary, "export", decoded, "--all-records", "--decode", "--groups", server, "--schema-registry", node["schema_registry"])
+        tool(binary, "export", decoded, "--all-records", "--decode", "--partial", "--groups", server, "--schema-registry", node["schema_registry"])
     for topic in "users", "orders", "events", "documents", "readings":
         require('"value_schema"' in (decoded / f"records/{topic}.jsonl").read_text(), f"no record of {topic} is decoded")
     with serving([binary, *FLAGS, "--data-dir", data, "--seed", exported], directory / "log"):
@@ -126,6 +128,9 @@ def served_facts(binary: Path, node: dict[str, Any]) -> Iterator[str]:
             described = tool(binary, "configs", "--describe", "--topic", topic["name"], "--bootstrap-server", node["bootstrap_servers"]).stdout
             if stored := re.search(r"DYNAMIC_TOPIC_CONFIG:retention\.ms=(-?\d+)", described):
                 topic["configs"]["retention.ms"] = stored[1]
+            else:
+                # What a topic inherits is the cluster's choice, and no part of the seed.
+                topic["configs"].pop("retention.ms", None)
             yield f"topic {topic['name']} has {topic['partition_count']} partitions, {len(records)} records and {topic['configs']}"
             for record in records:
                 time = record["timestamp"] if record["timestamp"] <= LAST_FIXED_TIMESTAMP else "loaded"

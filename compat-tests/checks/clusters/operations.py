@@ -25,7 +25,7 @@ from rig.broker import free_ports
 from rig.cluster import Cluster
 from rig.steps import expect, isolated, run_steps, total, until
 
-LAST_RELEASE = "59a5dbf"
+LAST_RELEASE = "d7a5e28"
 SETTINGS = [f"num.partitions={PARTITIONS}", "offsets.topic.num.partitions=5", "group.initial.rebalance.delay.ms=0"]
 PER_SECOND = 100
 # Records of 1,000 bytes that are written first, so that the throttle has something to slow down.
