@@ -34,6 +34,8 @@ pub mod server;
 
 pub mod faults;
 
+#[cfg(feature = "program")]
+mod inquiry;
 mod node;
 
 pub use node::sasl_ssl::SaslSsl;

@@ -6,25 +6,27 @@ use std::time::Duration;
 
 use ottla_config::{Config, added_listeners, keys};
 use ottla_logging::ShortLog;
+use ottla_node::full_disk;
 use ottla_storage::log::file_names::LOCK;
 use ottla_system::sys::clock::within;
-use ottla_system::sys::os::{lock_holder, process, terminal};
+use ottla_system::sys::os::lock_holder::{self, WakeUps};
+use ottla_system::sys::os::{process, terminal};
+use ottla_system::sys::real_disk::RealDisk;
 use ottla_system::sys::signals::{Quit, Signals};
 use ottla_system::sys::{descriptors, memory};
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
-use tracing::{error, info, warn};
+use tracing::{debug, error, info, warn};
 
-use crate::node::has_begun_additions;
-use crate::node::{Broker, StartError, kafka_lines};
+use crate::inquiry;
+use crate::node::{Broker, StartError, StartFailure, has_begun_additions, kafka_lines, port_owner};
 
 const END_OF_INPUT: &str = "the end of the standard input";
 
 /// How long the start of a temporary broker may go on after it was told to stop.
 const REST_OF_START: Duration = Duration::from_secs(5);
 
-const SECOND_BROKER: &str = ". If another broker is already running, stop it, or start a second one \
-                             with --port 9192 --data-dir DIRECTORY";
+const SECOND_BROKER: &str = "start a second one with --port 9192 --data-dir DIRECTORY";
 
 const ADDED_PORTS: &str =
     "Use ottla.sasl.ssl.port and --docker-port to move the SASL_SSL and DOCKER listeners";
@@ -58,7 +60,7 @@ pub(crate) fn run_until(
     }
     let runtime = match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return failed(&StartError::Thread(error), ""),
+        Err(error) => return failed(&StartError::Thread(error).to_string()),
     };
     runtime.spawn(process::reap_orphans());
     runtime.block_on(serve(config, is_of_library, removes_data, stdin_closed, on_ready))
@@ -72,10 +74,11 @@ async fn serve(
     on_ready: &mut dyn FnMut(&Broker),
 ) -> Result<(), String> {
     // Before the start, so that a signal during it is not lost.
-    let listening = Signals::listen().and_then(|stop| Ok((stop, Quit::listen()?)));
-    let (mut signals, mut quit) = match listening {
+    let listening =
+        Signals::listen().and_then(|stop| Ok((stop, Quit::listen()?, WakeUps::listen()?)));
+    let (mut signals, mut quit, mut wake_ups) = match listening {
         Ok(signals) => signals,
-        Err(error) => return failed(&StartError::Thread(error), ""),
+        Err(error) => return failed(&StartError::Thread(error).to_string()),
     };
     let mut stop = Box::pin(async {
         tokio::select! {
@@ -83,12 +86,7 @@ async fn serve(
             Ok(()) = stdin_closed => None,
         }
     });
-    let has_flags = !is_of_library && !config.has_file() && config.container().is_none();
-    let advice = match (added_listeners::login(&config), config.get(keys::OTTLA_DOCKER_PORT)) {
-        (None, None) => SECOND_BROKER.to_owned(),
-        _ => format!("{SECOND_BROKER}. {ADDED_PORTS}"),
-    };
-    let mut start = pin!(Broker::start_or_explain(config));
+    let mut start = pin!(Broker::start_or_explain(config.clone()));
     let started = tokio::select! {
         started = &mut start => started,
         signal = &mut stop => {
@@ -102,8 +100,7 @@ async fn serve(
     };
     let broker = match started {
         Ok(broker) => broker,
-        Err(it) if has_flags && it.is_taken => return failed(&it.error, &advice),
-        Err(it) => return failed(&it.error, ""),
+        Err(failure) => return failed(&explain(&failure, &config, is_of_library)),
     };
     if let Some(line) = broker.overridden_addresses() {
         warn!("{line}");
@@ -114,6 +111,8 @@ async fn serve(
     on_ready(&broker);
     let result = loop {
         tokio::select! {
+            // A broker that is about to end must not answer that it is ready.
+            biased;
             signal = &mut stop => {
                 match signal {
                     _ if ShortLog::current().is_some() => info!("Shutting down"),
@@ -127,10 +126,16 @@ async fn serve(
                 break Ok(());
             }
             reason = broker.failed() => {
+                let reason = with_disk_advice(reason, &config);
                 error!("The broker failed: {reason}");
                 break Err(reason);
             }
             () = quit.wait() => info!("{}", broker.summary()),
+            () = wake_ups.wait() => {
+                if let Err(error) = inquiry::answer(&broker, &config) {
+                    debug!("Cannot answer `ottla --detach`: {error}");
+                }
+            }
         }
     };
     broker.shut_down(removes_data).await;
@@ -173,8 +178,35 @@ pub(crate) fn program() -> String {
     terminal::command_word(called.as_deref().unwrap_or("ottla"))
 }
 
-fn failed(error: &StartError, advice: &str) -> Result<(), String> {
-    let reason = format!("The broker failed to start: {error}{advice}");
+/// Returns the error of a start, and what the user can do about it.
+fn explain(failure: &StartFailure, config: &Config, is_of_library: bool) -> String {
+    let mut text = with_disk_advice(failure.error.to_string(), config);
+    let owner = failure.taken_port.and_then(port_owner::describe);
+    if let Some(owner) = &owner {
+        text += &format!(". {owner}");
+    }
+    if failure.is_taken && !is_of_library && !config.has_file() && config.container().is_none() {
+        text += &match owner {
+            Some(_) => format!(", or {SECOND_BROKER}"),
+            None => format!(". If another broker is already running, stop it, or {SECOND_BROKER}"),
+        };
+        if added_listeners::login(config).is_some() || config.get(keys::OTTLA_DOCKER_PORT).is_some()
+        {
+            text += &format!(". {ADDED_PORTS}");
+        }
+    }
+    text
+}
+
+/// Adds the largest topics and the ways out to a reason that is a full disk.
+pub(crate) fn with_disk_advice(reason: String, config: &Config) -> String {
+    let node = config.node();
+    let dirs = [&node.log_dirs[..], std::slice::from_ref(&node.metadata_log_dir)].concat();
+    full_disk::explain(reason, &*RealDisk::shared(), &dirs)
+}
+
+fn failed(cause: &str) -> Result<(), String> {
+    let reason = format!("The broker failed to start: {cause}");
     error!("{reason}");
     Err(reason)
 }

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 use super::CommandError;
+use crate::inquiry::Ready;
 use crate::node::test_broker::port::fixed_address;
 
 /// Begins the line that lists them.
@@ -78,6 +79,18 @@ impl Fixture {
         }
         Ok(closed)
     }
+}
+
+/// Prints the line of `--json` for a single node.
+pub fn print_node(
+    ready: Ready,
+    directory: &Path,
+    temporary_directory: Option<&Path>,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    let Ready { node, control, warnings } = ready;
+    let address = node["address"].as_str().unwrap_or_default().to_owned();
+    print_ready(&address, control, directory, temporary_directory, &[node], &warnings, out)
 }
 
 /// Prints the line of `--json`. `control` serves failures on demand. `temporary_directory` is what the

@@ -5,11 +5,11 @@
 //!
 //! Exit codes: 0 on success, 1 on failure, 2 for invalid arguments. `ottla run` has its command's.
 
-mod background;
 mod cluster;
 mod config;
 mod crash_test;
 mod curl;
+mod detach;
 mod faults;
 mod fixture;
 mod guidance;
@@ -20,6 +20,7 @@ mod overview;
 mod registry;
 mod run;
 mod serve;
+mod stop;
 mod tool_list;
 mod wait;
 
@@ -127,7 +128,7 @@ enum Command {
     /// Run only a schema registry, for any Kafka cluster.
     SchemaRegistry(registry::Arguments),
     /// Stop the broker that uses a data directory, and wait until it has ended.
-    Stop(background::StopArguments),
+    Stop(stop::StopArguments),
     /// List the Kafka tools that are built in. Run one as a command, such as `ottla acls --list`.
     Tools,
     /// Print the version.
@@ -249,7 +250,7 @@ fn execute(arguments: Arguments, out: &mut UntilClosed<'_>, err: &mut dyn Write)
         Some(Command::Run(arguments)) => Ok(run::run(&arguments, err)),
         Some(Command::Wait(arguments)) => Ok(wait::wait(arguments, out, err)),
         Some(Command::SchemaRegistry(arguments)) => registry::run(arguments),
-        Some(Command::Stop(arguments)) => background::stop(arguments, out),
+        Some(Command::Stop(arguments)) => stop::stop(arguments, out),
         Some(Command::Tools) => tool_list::print(out).map(|()| 0).map_err(CommandError::from),
         Some(Command::Version) => {
             writeln!(out, "ottla {VERSION}").map(|()| 0).map_err(CommandError::from)

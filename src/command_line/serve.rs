@@ -12,7 +12,8 @@ use serde_json::json;
 use tracing::Level;
 
 use super::fixture::{self, Fixture};
-use super::{Action, CommandError, RESEED_NEEDS_SEED, Settings, background};
+use super::{Action, CommandError, RESEED_NEEDS_SEED, Settings, detach};
+use crate::inquiry::Ready;
 use crate::node::{Broker, local};
 use crate::server;
 
@@ -36,6 +37,9 @@ pub struct Arguments {
     /// used the broker. Only for `ottla run`.
     #[arg(long, hide = true, requires = "json")]
     print_usage: bool,
+    /// Print the reason for a failed start as JSON, since the log may be on a full disk. Only for `--detach`.
+    #[arg(long, hide = true, requires = "json")]
+    print_failure: bool,
 }
 
 /// Returns the configuration to start with. A broker that needs more than that runs here.
@@ -44,7 +48,8 @@ pub fn run(
     out: &mut dyn Write,
     err: &mut dyn Write,
 ) -> Result<Action, CommandError> {
-    let Arguments { settings, temporary, detach, verbose, fixture, print_usage } = arguments;
+    let Arguments { settings, temporary, detach, verbose, fixture, print_usage, print_failure } =
+        arguments;
     if !fixture.ignores_variables() {
         refuse_overridden_flags(settings, *temporary)?;
     }
@@ -62,7 +67,7 @@ pub fn run(
         return Err(CommandError::Usage(RESEED_NEEDS_SEED.to_owned()));
     }
     if *detach {
-        return background::detach(&config, fixture.json, out, err).map(Action::Exit);
+        return detach::run(&config, fixture.json, out, err).map(Action::Exit);
     }
     // Scripts wait for Kafka's lines, also where `docker run -t` has given them a terminal.
     let is_for_script = config.has_file() || config.container().is_some() || fixture.json;
@@ -83,6 +88,9 @@ pub fn run(
     let result = server::run_until(config, is_of_library, *temporary, stdin_closed, &mut announce);
     if let Some(usage) = watched.and_then(|parts| Usage::of(&parts)) {
         let _ = writeln!(out, "{}", json!(usage)).and_then(|()| out.flush());
+    }
+    if let Some(reason) = result.as_ref().err().filter(|_| *print_failure) {
+        let _ = writeln!(out, "{}", json!({ "failure": reason })).and_then(|()| out.flush());
     }
     match result {
         Ok(()) => Ok(Action::Exit(0)),
@@ -114,29 +122,9 @@ fn print_addresses(
     is_for_run: bool,
     out: &mut dyn Write,
 ) -> std::io::Result<()> {
-    let (config, address) = (broker.config(), broker.bootstrap_server());
-    let http = broker.http_address().map(ottla_node::listeners::reachable);
-    let mut node = json!({
-        "id": broker.node_id(),
-        "address": address,
-        "http": http,
-        "schema_registry": broker.schema_registry_url(),
-        "sasl_ssl": broker.sasl_ssl(),
-        "pid": std::process::id(),
-        "state": "running",
-        "log": null,
-    });
+    let mut ready = Ready::of(broker);
     if is_for_run {
-        node["seed_mismatches"] = json!(broker.seed_report.mismatches);
+        ready.node["seed_mismatches"] = json!(broker.seed_report.mismatches);
     }
-    let control = http.filter(|_| config.get(keys::OTTLA_FAULTS_ENABLE));
-    fixture::print_ready(
-        &address,
-        control,
-        &config.node().metadata_log_dir,
-        temporary_dir,
-        &[node],
-        &[config.warnings(), &broker.seed_report.warnings].concat(),
-        out,
-    )
+    fixture::print_node(ready, &broker.config().node().metadata_log_dir, temporary_dir, out)
 }

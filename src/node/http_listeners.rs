@@ -7,10 +7,10 @@ use ottla_protocol::apis::ListenerKind;
 use ottla_types::HostPort;
 use tracing::warn;
 
-use super::StartError;
+use super::{StartError, StartFailure};
 
 /// Starts the HTTP server on `ottla.http.listener`, if that is set, and on the JMX exporter's port.
-pub fn serve_http(config: &Config, descriptors: usize) -> Result<Option<Http>, StartError> {
+pub fn serve_http(config: &Config, descriptors: usize) -> Result<Option<Http>, StartFailure> {
     let mut http = serve_http_listener(config, descriptors)?;
     let Some((host, port)) = config.exporter_address() else { return Ok(http) };
     match &mut http {
@@ -32,7 +32,7 @@ fn listen_for_http(host: &str, port: u16, is_optional: bool) -> Result<Listener,
     listener.listen().map(|()| listener)
 }
 
-fn serve_http_listener(config: &Config, descriptors: usize) -> Result<Option<Http>, StartError> {
+fn serve_http_listener(config: &Config, descriptors: usize) -> Result<Option<Http>, StartFailure> {
     let key = keys::OTTLA_HTTP_LISTENER;
     let Some(address) = config.get(key).filter(|it| !it.is_empty()) else { return Ok(None) };
     let HostPort(host, port) = HostPort::parse(&address).ok_or_else(|| {
@@ -48,7 +48,7 @@ fn serve_http_listener(config: &Config, descriptors: usize) -> Result<Option<Htt
             warn!("{error}. For probes and metrics, set ottla.http.listener to a free port");
             return Ok(None);
         }
-        listener => listener?,
+        listener => listener.map_err(StartFailure::of_http)?,
     };
-    Http::serve(listener, descriptors).map(Some).map_err(StartError::Thread)
+    Ok(Some(Http::serve(listener, descriptors).map_err(StartError::Thread)?))
 }

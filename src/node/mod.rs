@@ -1,7 +1,7 @@
 //! A whole node: builds its parts, starts them, and stops them in order.
 //!
-//! Start: lock and check the log directories, bind the listeners, read the metadata log and take part
-//! in its quorum, register the broker, read metadata up to its own registration, load the logs,
+//! Start: lock the log directories, bind the listeners, format and check the directories, read the metadata
+//! log and take part in its quorum, register the broker, read metadata up to its own registration, load the logs,
 //! unfence the broker, load a seed, serve clients. Stop: the controller moves leadership away, clients get their
 //! last responses, logs are closed and marked as clean, the controller stops last.
 
@@ -16,6 +16,8 @@ pub mod kafka_lines;
 pub mod local;
 mod permissions;
 mod placeholders;
+#[cfg(feature = "program")]
+pub(crate) mod port_owner;
 pub mod registry;
 pub mod sasl_ssl;
 #[cfg_attr(not(feature = "seed"), path = "seed/absent.rs")]
@@ -39,11 +41,12 @@ use ottla_config::{Config, keys};
 use ottla_http::registry::BuiltIn;
 use ottla_http::{Http, HttpSecurity, Started};
 use ottla_network::{Admissions, Authenticator, Dispatcher, Listener, Serving};
+use ottla_node::directory_watch::DirectoryWatch;
 use ottla_node::threads::Threads;
 pub use ottla_node::{StartError, StartFailure, transports};
 use ottla_node::{
-    authorizer, core, listeners, open_storage, quorum, sasl, serve, storage, system_platform,
-    tiering,
+    authorizer, core, listeners, lock_directories, open_locked_storage, quorum, sasl, serve,
+    storage, system_platform, tiering,
 };
 use ottla_protocol::apis::ListenerKind;
 use ottla_system::sys::real_disk::RealDisk;
@@ -55,6 +58,8 @@ use self::core::{Core, Membership};
 use self::listeners::with_ports;
 use self::seed::Seeding;
 pub(crate) use self::seed::has_begun_additions;
+#[cfg(feature = "program")]
+pub(crate) use self::seed::seed_digest;
 use self::storage::Platform;
 use self::transports::SecureTransports;
 use self::zookeeper::ZooKeeper;
@@ -80,6 +85,7 @@ pub struct Broker {
     admissions: Arc<Admissions>,
     threads: Threads,
     zookeeper: ZooKeeper,
+    _directory_watch: DirectoryWatch,
 }
 
 /// What a node has found when it compared its data with its seed folder, or loaded the folder.
@@ -93,6 +99,8 @@ pub(crate) struct SeedReport {
         allow(dead_code, reason = "only the command line reads it")
     )]
     pub mismatches: Vec<String>,
+    /// The hash of the folder as it was at the start.
+    pub digest: Option<String>,
 }
 
 impl Broker {
@@ -126,9 +134,11 @@ impl Broker {
     async fn start_on(mut config: Config, platform: &Platform) -> Result<Self, StartFailure> {
         let seeding = Seeding::open(&config).await?;
         let mut zookeeper = ZooKeeper::prepare(&mut config, platform).await?;
-        let store = open_storage(&config, platform);
-        let store = store
-            .map_err(|it| StartFailure { error: permissions::explain(&config, it.error), ..it })?;
+        let explain = |it: StartFailure| StartFailure {
+            error: permissions::explain(&config, it.error),
+            ..it
+        };
+        let locks = lock_directories(&config, platform).map_err(explain)?;
         let generated = sasl_ssl::prepare_keys(&config)?;
         let tls = Arc::new(Tls::default());
         let mut clients = listeners::bind(&config, ListenerKind::Broker, &tls)?;
@@ -143,9 +153,12 @@ impl Broker {
         let logins = sasl::authenticators(clients.iter().chain(&controllers));
         sasl::load_keys(&logins).await?;
         if quorum::is_alone(&config) {
-            // Clients cannot use another broker meanwhile.
-            clients.iter().try_for_each(Listener::listen)?;
+            // Clients cannot use another broker meanwhile. Only a socket that listens keeps its port.
+            clients.iter().chain(&controllers).try_for_each(Listener::listen)?;
         }
+        let store = open_locked_storage(&config, platform, locks).map_err(explain)?;
+        let directory_watch =
+            DirectoryWatch::start(Arc::clone(&store)).map_err(StartError::Thread)?;
         let node = config.node();
         let mut told_clients = with_ports(&node.advertised_listeners, &clients);
         let told_controllers = with_ports(&node.advertised_controller_listeners, &controllers);
@@ -168,7 +181,11 @@ impl Broker {
         let address = listeners::inter_broker_address(&settings, &clients);
         let bound = Bound { clients, controllers, endpoints: told_clients };
         let joined = bound.join(&core, &admissions, &threads, &zookeeper, &seeding, platform);
-        let (controllers, membership, clients) = match joined.await {
+        let joined = tokio::select! {
+            joined = joined => joined,
+            () = directory_watch.metadata_lost() => Err(StartError::Storage(core.failure.happens().await)),
+        };
+        let (controllers, membership, clients) = match joined {
             Ok(joined) => joined,
             Err(error) => {
                 return Err(abort_start(error, core, http, threads).await.into());
@@ -188,6 +205,7 @@ impl Broker {
             admissions,
             threads,
             zookeeper,
+            _directory_watch: directory_watch,
         };
         let started = for_http(&broker, address, security, logins, &platform.secure);
         let broker = broker.serve_http(started, seeding, registry, platform.descriptors).await?;
@@ -270,11 +288,12 @@ impl Broker {
         } else {
             self.core.close_logs(self.membership);
         }
-        for listener in self.controllers {
-            listener.stop(DRAIN_TIMEOUT).await;
-        }
+        // The next broker waits for the controller's port, but would move its web UI to another one.
         if let Some(http) = self.http {
             http.stop();
+        }
+        for listener in self.controllers {
+            listener.stop(DRAIN_TIMEOUT).await;
         }
         self.core.close_controller();
         self.threads.stop();

@@ -6,26 +6,22 @@ use ottla_config::private::REGISTRY_LISTENER;
 use ottla_config::{Config, added_listeners, keys};
 use ottla_http::registry::BuiltIn;
 use ottla_http::{Started, needs_credentials};
-use ottla_network::{Listener, ListenerInfo, SocketSettings};
+use ottla_network::{BindError, Listener, ListenerInfo, SocketSettings};
 use ottla_protocol::apis::ListenerKind;
 use ottla_types::HostPort;
 use tracing::warn;
 
 pub use super::listeners::registry_address as address;
-use super::{Broker, Seeding, StartError, listeners};
+use super::{Broker, Seeding, StartError, StartFailure, listeners};
 
 /// A socket that does not listen yet.
-pub fn bind_socket(
-    host: &str,
-    port: u16,
-    settings: SocketSettings,
-) -> Result<Listener, StartError> {
+pub fn bind_socket(host: &str, port: u16, settings: SocketSettings) -> Result<Listener, BindError> {
     let info = ListenerInfo { name: REGISTRY_LISTENER.to_owned(), kind: ListenerKind::Broker };
-    Ok(Listener::bind(info, host, port, SocketSettings { backlog: 1024, ..settings })?)
+    Listener::bind(info, host, port, SocketSettings { backlog: 1024, ..settings })
 }
 
 /// Takes the port before the node joins its cluster. Requests wait there until it has.
-pub(super) fn bind(config: &Config) -> Result<Option<Listener>, StartError> {
+pub(super) fn bind(config: &Config) -> Result<Option<Listener>, StartFailure> {
     let key = keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name;
     let Some(address) = address(config) else { return Ok(None) };
     if !config.node().is_broker {
@@ -53,6 +49,7 @@ pub(super) fn bind(config: &Config) -> Result<Option<Listener>, StartError> {
         Err(_) if can_move => listen(if host == "localhost" { "127.0.0.1" } else { host }, 0),
         result => result,
     }
+    .map_err(StartFailure::of_http)
 }
 
 impl Broker {

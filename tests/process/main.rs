@@ -32,6 +32,8 @@ mod input;
 mod lost_transactions;
 mod matches;
 mod named_clusters;
+#[cfg(unix)]
+mod ownership;
 mod produce_keys;
 mod produce_refusals;
 mod produce_schemas;
@@ -46,6 +48,8 @@ mod scripting;
 mod signals;
 mod single_node;
 mod status;
+#[cfg(unix)]
+mod stored_choices;
 mod streams_reset;
 mod target;
 mod test_broker;

@@ -38,7 +38,9 @@ fn a_used_data_directory_must_have_the_seed() {
     refuses(&project, flags, "deleted or emptied: a.");
 
     project.run("--data-dir=other", "$o topics create own");
-    refuses(&project, "--data-dir=other --seed=seed", "was not loaded");
+    assert_eq!(project.run("--data-dir=other --seed=seed", "$o consume a -e").0, "new\n");
+    project.run("--data-dir=clashing", "echo other | $o produce a");
+    refuses(&project, "--data-dir=clashing --seed=seed", "in the records of a.");
     assert!(project.run("--data-dir=other", "$o topics list").0.contains("own"));
 }
 

@@ -194,8 +194,10 @@ def data_that_no_seed_has_filled_is_refused(directory: Path, binary: Path) -> No
         node.stop()
         expect("is known to come from a seed folder", tool(binary, node.properties, "--reseed", code=1).stdout)
         node.start()
-        expect("was not loaded, because the cluster already has topics. Missing topics: events, large, users, zone", last_start(node))
-        same(cluster.values("orders"), ["mine"], "the records")
+        expect("The cluster already had topics, and differs from the seed folder", last_start(node))
+        same((cluster.values("orders"), cluster.values("zone")), (["mine"], ["last"]), "the records")
+        node.stop()
+        expect("is known to come from a seed folder", tool(binary, node.properties, "--reseed", code=1).stdout)
 
 
 def a_reset_keeps_the_memory_true(directory: Path, binary: Path) -> None:

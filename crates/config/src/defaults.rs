@@ -6,8 +6,8 @@
 //! | [`replication_settings`] | the nodes of `ottla cluster`, and the clusters of the test libraries |
 //! | [`DEV`] | any node with `--dev`, before the other two |
 //!
-//! Each row of `--dev` is a setting, so that a user can take it back or use it alone. No other code
-//! decides by `ottla.dev.enable`.
+//! Each row of `--dev` is a setting, so that a user can take it back or use it alone. Apart from the
+//! image's default [retention](crate::retention), no other code decides by `ottla.dev.enable`.
 
 use crate::sources::{Given, GivenSettings};
 use crate::{Config, FromValue as _, Scope, Type, Value, keys};
@@ -71,7 +71,7 @@ pub const DEV: [(&str, &str); 20] = [
 const SMALL_SEGMENT: &str = "1048588";
 
 /// The origin of the rows of [`DEV`].
-const DEV_ORIGIN: &str = "--dev";
+pub(crate) const DEV_ORIGIN: &str = "--dev";
 
 /// Adds the rows of [`DEV`] that are not set, if the settings ask for them.
 pub(crate) fn add_dev(settings: &mut GivenSettings) {

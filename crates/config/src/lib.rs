@@ -155,6 +155,7 @@ pub struct Config {
     cluster_id: Option<String>,
     topics_at_start: Vec<TopicAtStart>,
     initial_users: Vec<InitialUser>,
+    retention_choice: retention::RetentionChoice,
     node: NodeConfig,
 }
 
@@ -218,6 +219,7 @@ impl Config {
             cluster_id: sources.cluster_id().map(str::to_owned),
             topics_at_start: Vec::new(),
             initial_users: Vec::new(),
+            retention_choice: Default::default(),
             node: NodeConfig::default(),
         };
         for (key, given) in gathered.settings {

@@ -2,8 +2,12 @@
 //!
 //! The result is a value for Kafka's own keys, so logs, coordinators and DescribeConfigs all see the
 //! retention that applies. For records it is `log.retention.hours`, which every other key overrides.
+//!
+//! The controller stores the choice with the data, so that it also holds when the data is opened in
+//! another way.
 
-use crate::{Config, Setting, Value, keys, seed, without_file};
+use crate::defaults::DEV_ORIGIN;
+use crate::{Config, Setting, Value, keys, seed, topic, without_file};
 
 /// Committed offsets have no value for "forever". This is more than 4,000 years.
 const LONGEST_MINUTES: i32 = i32::MAX;
@@ -13,6 +17,21 @@ const RECORD_KEYS: [&str; 3] =
 
 /// The origin of the retention of a cluster that has a seed.
 const SEED_ORIGIN: &str = "seed folder";
+
+/// The origin of the retention that the cluster has stored by itself.
+const STORED_ORIGIN: &str = "stored with the data";
+
+/// What a node's static settings say about the expiry of records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RetentionChoice {
+    /// `ottla.unlimited.retention.enable` is in effect, and the user has set no retention.
+    Unlimited,
+    /// The user has set a retention, or has turned that setting off.
+    Limited,
+    /// Whatever the cluster has stored applies.
+    #[default]
+    Open,
+}
 
 /// Returns true if a local broker or cluster keeps its records and committed offsets by default.
 /// Tests see Kafka's values, unless a seed gives them old records.
@@ -29,15 +48,42 @@ impl Config {
         if is_local && is_unlimited_locally(self.is_temporary(), has_seed) {
             self.imply(switch.name, Value::Boolean(true), without_file::ORIGIN);
         }
+        if self.container.is_some() && self.get(keys::OTTLA_DEV_ENABLE) {
+            self.imply(switch.name, Value::Boolean(true), DEV_ORIGIN);
+        }
+        let has_retention = RECORD_KEYS.iter().any(|key| self.is_set(key));
+        self.retention_choice = match (has_retention, self.get(switch)) {
+            (true, _) if topic::retention_ms(self) >= 0 => RetentionChoice::Limited,
+            // Nobody opens temporary data again.
+            (false, true) if !self.is_temporary() => RetentionChoice::Unlimited,
+            (_, false) if self.is_set(switch.name) => RetentionChoice::Limited,
+            _ => RetentionChoice::Open,
+        };
         if self.get(switch) {
             let origin =
                 if self.is_implied(switch.name) { without_file::ORIGIN } else { switch.name };
             self.keep_records(origin);
-            self.imply(keys::OFFSETS_RETENTION_MINUTES.name, Value::Int(LONGEST_MINUTES), origin);
+            self.keep_offsets(origin);
         }
         if has_seed {
             self.keep_results_of_seed();
         }
+    }
+
+    /// Returns what the static settings say about the expiry of records.
+    #[doc(hidden)]
+    pub fn retention_choice(&self) -> RetentionChoice {
+        self.retention_choice
+    }
+
+    /// Keeps the committed offsets of a cluster that has stored that nothing expires. Kafka has no dynamic
+    /// setting for them.
+    pub(crate) fn keep_offsets_as_stored(&mut self) {
+        self.keep_offsets(STORED_ORIGIN);
+    }
+
+    fn keep_offsets(&mut self, origin: &str) {
+        self.imply(keys::OFFSETS_RETENTION_MINUTES.name, Value::Int(LONGEST_MINUTES), origin);
     }
 
     /// Kafka Streams gives its output the timestamps of its input, so the default retention would
@@ -64,7 +110,7 @@ mod tests {
 
     use super::*;
     use crate::flags::Flags;
-    use crate::{RuntimeConfig, Sources, topic};
+    use crate::{RuntimeConfig, Sources};
 
     const KAFKAS: (i64, i32) = (604_800_000, 10_080);
     const UNLIMITED: (i64, i32) = (-1, i32::MAX);
@@ -109,6 +155,25 @@ mod tests {
         for (seed, expected) in [(None, KAFKAS), (Some("kafka"), UNLIMITED)] {
             let flags = Flags { temporary_dir: Some("/t".as_ref()), seed, ..Flags::default() };
             assert_eq!(retention(&flags.load(&Sources::default()).unwrap()), expected);
+        }
+    }
+
+    #[test]
+    fn a_stored_choice_applies_unless_this_node_has_a_limit() {
+        let stored = BTreeMap::from([("log.retention.ms".into(), "-1".into())]);
+        for (lines, choice, expected) in [
+            ("", RetentionChoice::Open, UNLIMITED),
+            ("log.retention.hours=-1", RetentionChoice::Open, UNLIMITED),
+            ("offsets.retention.minutes=5", RetentionChoice::Open, (-1, 5)),
+            ("ottla.unlimited.retention.enable=true", RetentionChoice::Unlimited, UNLIMITED),
+            ("ottla.unlimited.retention.enable=false", RetentionChoice::Limited, KAFKAS),
+            ("log.retention.hours=1", RetentionChoice::Limited, (3_600_000, KAFKAS.1)),
+        ] {
+            let config = RuntimeConfig::new(with_file(lines));
+            assert_eq!(config.current().retention_choice(), choice, "{lines}");
+            config.apply(&config.follow_automatic_retention(&stored), &BTreeMap::new());
+            assert_eq!(retention(&config.current()), expected, "{lines}");
+            assert_eq!(crate::overridden::warnings(&config.current()), [""; 0]);
         }
     }
 

@@ -7,6 +7,7 @@ use arc_swap::ArcSwap;
 use ottla_system::sys::hash::HashMap;
 
 use super::definition::Table;
+use super::retention::RetentionChoice;
 use super::{
     Config, ConfigError, Invalid, Scope, Setting, Settings, advertised, checks, keys, providers,
 };
@@ -50,6 +51,23 @@ impl RuntimeConfig {
     /// The current configuration.
     pub fn current(&self) -> Arc<Config> {
         self.current.load_full()
+    }
+
+    /// Prepares the defaults of all brokers for [`Self::apply`], if their `log.retention.ms` is not a user's
+    /// but the controller's own. Unlike other dynamic settings, it yields to a limit in the static ones.
+    #[doc(hidden)]
+    pub fn follow_automatic_retention(
+        &self,
+        default: &BTreeMap<Arc<str>, Arc<str>>,
+    ) -> BTreeMap<Arc<str>, Arc<str>> {
+        let (mut next, mut default) = (Config::clone(&self.current.load()), default.clone());
+        if next.retention_choice() == RetentionChoice::Limited {
+            default.remove(keys::LOG_RETENTION_MS.name);
+        } else {
+            next.keep_offsets_as_stored();
+            self.current.store(Arc::new(next));
+        }
+        default
     }
 
     /// Applies the dynamic settings of the metadata image: the defaults of all brokers (resource

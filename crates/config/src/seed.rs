@@ -18,12 +18,16 @@ pub const LOADING: &str = "ottla.seed.loading";
 /// The same for a reset. Clients are served meanwhile, so it only causes a warning.
 pub const RESETTING: &str = "ottla.seed.resetting";
 
-/// The ids of the topics that a start has added to existing data, until they have all their records.
+/// The ids of the topics that a start has added to existing data, until they have all their records. While
+/// it creates them, their names stand in place of the ids.
 pub const ADDING: &str = "ottla.seed.adding";
 
 /// Another such default: the digest of the folder that the last whole load has read. A reset with
 /// another folder makes it match none.
 pub const DIGEST: &str = "ottla.seed.digest";
+
+/// The same for a folder that was added to data from elsewhere, which `--reseed` must never delete.
+pub const ADDED_DIGEST: &str = "ottla.seed.digest.added";
 
 /// With a number, the pieces of a text that lists that folder's contents.
 pub const CONTENTS_PREFIX: &str = "ottla.seed.contents.";

@@ -92,6 +92,13 @@ impl Config {
         self.node.is_controller && self.node.controller_listeners.is_empty()
     }
 
+    /// Returns true if the node has imported its data from a broker with ZooKeeper, or has met its cluster
+    /// there.
+    pub fn has_zookeeper_past(&self) -> bool {
+        let folder = self.node.metadata_log_dir.parent().and_then(|it| it.file_name()?.to_str());
+        self.shares_listener() || folder.is_some_and(is_import_folder)
+    }
+
     /// Replaces the log directories by their imported copies.
     pub fn use_log_dirs(&mut self, dirs: Vec<PathBuf>) {
         let node = &mut self.node;

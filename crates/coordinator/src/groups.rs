@@ -101,7 +101,7 @@ impl GroupCoordinator {
     /// metadata of this node: offsets of topics that it does not find are deleted.
     pub fn of_groups(
         local: BrokerId,
-        config: GroupConfig,
+        config: impl Fn() -> GroupConfig + Send + Sync + 'static,
         environment: Arc<GroupEnvironment>,
         topic_id: impl Fn(&str) -> Option<Uuid> + Send + Sync + 'static,
         clock: Arc<dyn Clock>,
@@ -131,7 +131,7 @@ impl GroupCoordinator {
                 }
             });
         let shared = environment.clone();
-        let machine = move || GroupMachine::new(config.clone(), shared.clone());
+        let machine = move || GroupMachine::new(config(), shared.clone());
         Self { shards: Coordinator::new(local, Box::new(machine), carry_out, clock), environment }
     }
 

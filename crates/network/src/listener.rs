@@ -64,8 +64,9 @@ pub struct BindError {
 }
 
 impl BindError {
-    pub fn is_in_use(&self) -> bool {
-        self.reason.kind() == io::ErrorKind::AddrInUse
+    /// Returns the port if the reason is that another socket has it.
+    pub fn port_in_use(&self) -> Option<u16> {
+        (self.reason.kind() == io::ErrorKind::AddrInUse).then_some(self.port)
     }
 }
 

@@ -4,40 +4,15 @@
 //! tell which. So it has no `meta.properties` until they were read: a start that fails before leaves
 //! nothing that the next one would take for an operator's decision.
 
-use std::path::PathBuf;
-
-use ottla_config::NodeConfig;
 use ottla_metadata::cluster::ClusterImage;
 use ottla_storage::log::file_names::META_PROPERTIES;
 use ottla_storage::log_manager::LogStore;
-use ottla_storage::log_manager::meta_properties::MetaProperties;
 use ottla_system::sys::disk::Disk;
-use ottla_system::sys::removal::Order;
 use ottla_types::{BrokerId, TopicPartition, directory};
 
 use super::StartError;
 
-/// The unformatted log directories of a broker whose metadata directory is formatted.
-pub fn find(node: &NodeConfig, disk: &dyn Disk) -> Vec<PathBuf> {
-    let is_formatted = |dir: &PathBuf| disk.exists(&dir.join(META_PROPERTIES));
-    if !node.is_broker || !is_formatted(&node.metadata_log_dir) {
-        return Vec::new();
-    }
-    let is_new = |dir: &&PathBuf| matches!(MetaProperties::read(disk, dir), Ok(None));
-    node.log_dirs.iter().filter(is_new).cloned().collect()
-}
-
-/// Takes back the formatting of added directories, until [`confirm`].
-pub fn make_provisional(added: Vec<PathBuf>, disk: &dyn Disk) -> Result<(), StartError> {
-    added.into_iter().filter(|dir| disk.exists(&dir.join(META_PROPERTIES))).try_for_each(|dir| {
-        let removed = disk.delete_file(&dir.join(META_PROPERTIES), Order::Derived);
-        removed
-            .and_then(|()| disk.sync_dir(&dir))
-            .map_err(|source| StartError::Format { dir, source })
-    })
-}
-
-/// Formats the provisional directories for good, unless one may stand for a disk with records that
+/// Formats the added directories, unless one may stand for a disk with records that
 /// exist nowhere else.
 pub fn confirm(
     store: &LogStore,
@@ -55,9 +30,8 @@ pub fn confirm(
                 dir.display()
             )));
         }
-        let cluster_id = store.cluster_id().to_owned();
-        let identity = MetaProperties { cluster_id, node_id, directory_id: Some(added.id()) };
-        identity.write(disk, &dir).map_err(|source| StartError::Format { dir, source })?;
+        let stored = added.store_identity(store.cluster_id(), node_id);
+        stored.map_err(|source| StartError::Format { dir, source })?;
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Failures of log directories. The partitions in a failed directory go offline; the broker stops
 //! when its last directory fails, or the one with the metadata log.
 
+use std::slice;
 use std::sync::Arc;
 
 use ottla_metadata::cluster::records::level;
@@ -9,6 +10,8 @@ use ottla_storage::log_manager::LogStore;
 use ottla_system::sys::watch;
 use ottla_types::DirectoryId;
 use tracing::error;
+
+use super::full_disk;
 
 /// The first fatal failure. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -57,10 +60,15 @@ impl Failure {
 
     /// Observes the directories of `store`.
     pub fn watch(&self, store: &Arc<LogStore>) {
-        let failure = self.clone();
+        let (failure, disk) = (self.clone(), Arc::clone(store.disk()));
         store.on_failure(move |directory| {
             let path = directory.path.display();
-            error!("Stopping serving logs in dir {path}: {}", directory.reason);
+            let mut reason = directory.reason.clone();
+            // A fatal failure is explained once, by the code that ends the broker.
+            if !directory.fatal {
+                reason = full_disk::explain(reason, &*disk, slice::from_ref(&directory.path));
+            }
+            error!("Stopping serving logs in dir {path}: {reason}");
             failure.directories.send_modify(|failed| failed.push(directory.id));
             if directory.fatal {
                 failure.report(format!("log directory {path} has failed: {}", directory.reason));

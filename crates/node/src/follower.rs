@@ -103,7 +103,9 @@ pub fn apply_settings(
     }
     let nothing = Settings::default();
     let of = |resource| image.settings(resource).unwrap_or(&nothing);
-    for problem in config.apply(of(&all), of(&own)) {
+    let adapted =
+        image.has_automatic_retention.then(|| config.follow_automatic_retention(of(&all)));
+    for problem in config.apply(adapted.as_ref().unwrap_or_else(|| of(&all)), of(&own)) {
         warn!("Ignoring a dynamic setting: {problem}");
     }
     true

@@ -11,8 +11,11 @@ mod background;
 mod cleaner;
 pub mod core;
 mod directories;
+pub mod directory_watch;
 mod failure;
 mod follower;
+mod formatting;
+pub mod full_disk;
 mod ignored_metadata;
 pub mod lifecycle;
 pub mod listeners;
@@ -40,7 +43,7 @@ use std::sync::Arc;
 use ottla_config::Config;
 use ottla_network::client::Tcp;
 use ottla_network::{Listener, Serving, Shared};
-use ottla_storage::log_manager::LogStore;
+use ottla_storage::log_manager::{DirectoryLocks, LogStore};
 use ottla_system::sys::clock::SystemClock;
 use ottla_system::sys::descriptors;
 use ottla_system::sys::os::process;
@@ -48,6 +51,7 @@ use ottla_system::sys::random::Random;
 use ottla_system::sys::real_disk::RealDisk;
 use tracing::info;
 
+pub use self::formatting::lock_directories;
 pub use self::start_error::{StartError, StartFailure};
 use self::storage::Platform;
 use self::transports::SecureTransports;
@@ -67,17 +71,21 @@ pub fn system_platform() -> Platform {
 }
 
 /// Formats new directories if the node may, and opens all of them, unless that would damage them.
+pub fn open_locked_storage(
+    config: &Config,
+    platform: &Platform,
+    locks: DirectoryLocks,
+) -> Result<Arc<LogStore>, StartFailure> {
+    let added = match config.formats_itself() {
+        true => formatting::format_new(config, platform, &locks)?,
+        false => Vec::new(),
+    };
+    Ok(storage::open(config, platform, locks, &added)?)
+}
+
+/// Locks and opens the directories of a node that binds no ports in between.
 pub fn open_storage(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, StartFailure> {
-    unsupported::check_stored(config, &*platform.disk)?;
-    let (mut added, mut formatted) = (Vec::new(), Ok(()));
-    if config.formats_itself() {
-        added = added_directories::find(config.node(), &*platform.disk);
-        formatted = quorum::format_if_new(config, platform);
-    }
-    let store =
-        formatted.map_err(StartFailure::from).and_then(|()| Ok(storage::open(config, platform)?));
-    added_directories::make_provisional(added, &*platform.disk)?;
-    store
+    open_locked_storage(config, platform, lock_directories(config, platform)?)
 }
 
 pub fn serve(listeners: Vec<Listener>, shared: &Arc<Shared>) -> Result<Vec<Serving>, StartError> {

@@ -141,7 +141,9 @@ fn groups(
     let node_id = BrokerId(settings.current().node().id);
     let members = Arc::clone(members);
     let observer = Box::new(move |group, event| observer.group(&group, event));
-    let (config, newest) = (GroupConfig::of(&settings.current()), images.clone());
+    let (current, newest) = (settings.clone(), images.clone());
+    // The stored metadata has a say in the retention of offsets, and is read before a shard is loaded.
+    let config = move || GroupConfig::of(&current.current());
     let environment = GroupEnvironment::new(
         move || newest.borrow().clone(),
         settings.clone(),

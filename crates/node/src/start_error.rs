@@ -90,22 +90,36 @@ pub struct StartFailure {
     pub error: StartError,
     /// Another process has a port for Kafka's protocol, or a directory.
     pub is_taken: bool,
+    /// The port that another process has, also if it is one for HTTP.
+    pub taken_port: Option<u16>,
+}
+
+impl StartFailure {
+    /// Returns the failure to bind a port for HTTP, for which a second broker's `--port` is no remedy.
+    pub fn of_http(error: BindError) -> Self {
+        Self { is_taken: false, ..error.into() }
+    }
 }
 
 impl From<StartError> for StartFailure {
     fn from(error: StartError) -> Self {
-        Self { error, is_taken: false }
+        Self { error, is_taken: false, taken_port: None }
     }
 }
 
 impl From<BindError> for StartFailure {
     fn from(error: BindError) -> Self {
-        Self { is_taken: error.is_in_use(), error: error.into() }
+        let taken_port = error.port_in_use();
+        Self { is_taken: taken_port.is_some(), taken_port, error: error.into() }
     }
 }
 
 impl From<StoreError> for StartFailure {
     fn from(error: StoreError) -> Self {
-        Self { is_taken: matches!(error, StoreError::Locked(_)), error: error.into() }
+        Self {
+            is_taken: matches!(error, StoreError::Locked(_)),
+            taken_port: None,
+            error: error.into(),
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! The log directories of the broker: opens them on start and defines their periodic jobs.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use ottla_metadata::cluster::records::level;
 use ottla_metadata::cluster::{ClusterImage, ConfigResource, is_internal_topic};
 use ottla_network::client::Transport;
 use ottla_storage::log::LogConfig;
-use ottla_storage::log_manager::{Known, LogStore, StoreError, StoreOptions};
+use ottla_storage::log_manager::{DirectoryLocks, Known, LogStore, StoreError, StoreOptions};
 use ottla_system::sys::clock::Clock;
 use ottla_system::sys::disk::Disk;
 use ottla_system::sys::file_rules::FileRules;
@@ -60,8 +61,13 @@ pub struct Platform {
     pub remote_store: Option<RemoteStore>,
 }
 
-/// Locks the directories and checks which node and cluster they belong to.
-pub fn open(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, StoreError> {
+/// Checks which node and cluster the directories belong to. The `added` ones are not formatted yet.
+pub(crate) fn open(
+    config: &Config,
+    platform: &Platform,
+    locks: DirectoryLocks,
+    added: &[PathBuf],
+) -> Result<Arc<LogStore>, StoreError> {
     let node = config.node();
     let options = StoreOptions {
         disk: platform.disk.clone(),
@@ -77,7 +83,7 @@ pub fn open(config: &Config, platform: &Platform) -> Result<Arc<LogStore>, Store
         producer_expiration_ms: config.get(keys::PRODUCER_ID_EXPIRATION_MS).into(),
         open_files: open_files(platform.descriptors),
     };
-    LogStore::open(options).map(Arc::new)
+    LogStore::open_locked(options, locks, added).map(Arc::new)
 }
 
 /// The current settings for the logs of a topic.

@@ -371,6 +371,13 @@ impl Partition {
         Ok(offset)
     }
 
+    /// Writes the log start offset to its checkpoint, so that deleted records do not return after a crash.
+    /// It waits for the disk. One write covers all partitions of a log directory, so move all starts first.
+    pub fn store_log_start(&self) -> std::io::Result<()> {
+        let checkpoints = self.state.lock().log.checkpoints();
+        checkpoints.map_or(Ok(()), |it| it.store_log_starts())
+    }
+
     /// Waits until all replicas have deleted the records below `offset`, and returns the low
     /// watermark.
     pub async fn deleted(&self, offset: Offset) -> Result<Offset, PartitionError> {

@@ -20,6 +20,7 @@ use super::Arguments;
 use crate::command_line::CommandError;
 use crate::command_line::overrides::refuse_cancelled_flags;
 use crate::node::local::ReservedPorts;
+use crate::node::port_owner;
 
 /// Distance between the port for clients and that for controllers.
 const CONTROLLER_PORTS: u16 = 1000;
@@ -335,8 +336,11 @@ fn check_ports(nodes: &[Addresses]) -> Result<(), CommandError> {
         taken => Err(io::Error::new(io::ErrorKind::AddrInUse, taken.join(", "))),
     };
     once_free(check).map_err(|taken| {
+        let mut ports = addresses.clone().filter(|it| is_taken(it)).filter_map(HostPort::parse);
+        let owner = ports.find_map(|HostPort(_, port)| port_owner::describe(port));
+        let advice = owner.as_deref().unwrap_or("Stop the program there");
         CommandError::Refused(format!(
-            "Already in use: {taken}. Stop the program there, or choose other ports with --port."
+            "Already in use: {taken}. {advice}, or choose other ports with --port."
         ))
     })
 }

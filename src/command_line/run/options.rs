@@ -12,6 +12,7 @@ use ottla_system::sys::os;
 
 use crate::command_line::overrides::refuse_cancelled_flags;
 use crate::command_line::{AddedListeners, CommandError, key_and_value};
+use crate::node::port_owner;
 use crate::node::test_broker::port::taken_on;
 
 const KAFKA_PORT: u16 = 9092;
@@ -176,9 +177,11 @@ impl Options {
                 _ => continue,
             };
             if let Some(port) = ports(&value).find(|port| taken_on(*port).is_some()) {
+                let owner = port_owner::describe(port).unwrap_or_else(|| {
+                    format!("Port {port} is in use. Stop the program that has it")
+                });
                 return Err(CommandError::Refused(format!(
-                    "Port {port} is in use. Stop the program that has it, or choose another port \
-                     with {option}."
+                    "{owner}, or choose another port with {option}."
                 )));
             }
         }

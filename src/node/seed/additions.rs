@@ -1,4 +1,5 @@
-//! Adds the new topics and schema versions of a changed folder to the cluster's data, at startup.
+//! Adds the new topics and schema versions of a changed folder to the cluster's data, at startup. For data
+//! that never had a seed, all of the folder is new.
 //!
 //! It follows the plan of `ottla apply`, but leaves existing topics alone. Afterwards, the stored
 //! fingerprint takes over each changed entry that the data now matches, so only the real differences are
@@ -125,7 +126,7 @@ pub async fn add(
     }
     let outcome = Outcome { folder, plan: &plan, created: &created };
     let merged = outcome.merge(parts, &earlier, fingerprint).await;
-    if has_additions || merged != earlier {
+    if has_additions || merged != earlier || merged == *fingerprint {
         metadata::store(parts, &marks::finish_merge(&parts.controller.image(), &merged)).await?;
     }
     Ok(Added { warnings, advice: advice_after_merge(path, &plan, &merged, fingerprint) })
@@ -209,24 +210,29 @@ async fn write(
         let records = plan.schemas.registry.records_after(&cluster.registry).collect();
         schemas::append(parts, &topic.name, records).await?;
     }
+    let before = parts.controller.image();
+    let earlier = marks::partly_loaded(&before);
+    let with_records = created.iter().copied().filter(|it| folder.topics[*it].has_records());
+    let mut partial = Vec::from_iter(earlier.iter().copied().chain(with_records));
+    // The mark comes first, so that a kill leaves no empty topic without it.
+    mark_partly_loaded(parts, &partial).await?;
     // If one topic is refused, the others still need their records.
     let creation = metadata::create(parts, folder, &topics).await;
     let image = parts.controller.image();
+    partial.retain(|name| image.topic(name).is_some());
+    mark_partly_loaded(parts, &partial).await?;
     let is_kept = |name: &&String| !created.contains(name.as_str()) || image.topic(name).is_none();
     let kept = folder.topics.keys().filter(is_kept).cloned().collect();
     let (spared, sources) = Default::default();
     let load = LoadPlan { spared, kept, sources, are_new: true, writes_schemas: false };
-    let earlier = marks::partly_loaded(&image);
-    let with_records = created.iter().copied().filter(|it| folder.topics[*it].has_records());
-    let partial = Vec::from_iter(earlier.iter().copied().chain(with_records));
-    metadata::store(parts, &marks::mark_partly_loaded(&image, &partial))
-        .await
-        .map_err(StepError::Failed)?;
     let loaded = fill::fill_as_planned(parts, folder, &load).await?;
-    metadata::store(parts, &marks::mark_partly_loaded(&image, &earlier))
-        .await
-        .map_err(StepError::Failed)?;
+    mark_partly_loaded(parts, &earlier).await?;
     creation.map(|()| loaded.warnings)
+}
+
+async fn mark_partly_loaded(parts: &BrokerParts, names: &[&str]) -> StepResult {
+    let changes = marks::mark_partly_loaded(&parts.controller.image(), names);
+    metadata::store(parts, &changes).await.map_err(StepError::Failed)
 }
 
 /// The plan from before the additions, and what was added.

@@ -8,7 +8,7 @@
 //! broker that serves clients therefore prevents a reload, and brokers with different folders
 //! cannot overwrite each other's data.
 
-use ottla_config::seed::{DIGEST, LOADING, RESETTING};
+use ottla_config::seed::{ADDED_DIGEST, DIGEST, LOADING, RESETTING};
 use ottla_metadata::cluster::ClusterImage;
 use ottla_metadata::controller::seed::{data_topics, stored_setting, vote};
 use ottla_types::BrokerId;
@@ -66,13 +66,13 @@ fn loader(image: &ClusterImage) -> Option<BrokerId> {
 pub enum StartAction {
     /// The cluster has no topics, or a load has begun. [`load_role`] decides what happens next.
     NoData,
-    /// The cluster was loaded from this same folder, and keeps its data.
+    /// The cluster has all of this same folder, and keeps its data.
     Unchanged,
     /// The folder has changed since it was loaded. The broker keeps the data, adds what is new, and
     /// warns of the rest.
     WarnOfChange,
     /// The data is not from a seed, or is from a release that stored no digest. The broker keeps
-    /// the data and warns.
+    /// the data, adds what it lacks, and warns of the rest.
     WarnOfOtherData,
     /// `--reseed` would delete data that is not known to come from a seed, so the startup fails.
     Refuse,
@@ -95,6 +95,9 @@ pub fn start_action(image: &ClusterImage, local: LocalSeed<'_>) -> StartAction {
         (true, Some(true), _) => StartAction::Unchanged,
         (true, Some(false), false) => StartAction::WarnOfChange,
         (true, Some(false), true) => StartAction::Vote,
+        (true, None, false) if stored_setting(image, ADDED_DIGEST) == Some(local.digest) => {
+            StartAction::Unchanged
+        }
         (true, None, false) => StartAction::WarnOfOtherData,
         (true, None, true) => StartAction::Refuse,
     }
@@ -209,6 +212,8 @@ mod tests {
             (&["t"], (DIGEST, "old"), WarnOfChange, Vote),
             (&["t"], (DIGEST, "merged:00000000000000aa"), Unchanged, Vote),
             (&["t"], (SUSPENDED_RETENTION, "1"), WarnOfOtherData, Refuse),
+            (&["t"], (ADDED_DIGEST, NEW), Unchanged, Refuse),
+            (&["t"], (ADDED_DIGEST, "old"), WarnOfOtherData, Refuse),
         ] {
             let image = image(topics, &[setting]);
             let actions = [false, true]

@@ -142,7 +142,7 @@ impl Seeding {
             }
             let warnings = additions::warnings_of_partial_topics(&parts.controller.image());
             warnings.iter().for_each(|it| warn!("{it}"));
-            return Ok(SeedReport { warnings, mismatches: Vec::new() });
+            return Ok(SeedReport { warnings, ..SeedReport::default() });
         };
         seed.started.get_or_init(|| Arc::downgrade(started));
         let loaded = Box::pin(start::load_or_wait(parts, &seed.path, &folder, &fingerprint)).await;
@@ -159,8 +159,14 @@ impl Seeding {
         topics_at_start::create(&parts.controller, &config, config.topics_at_start()).await?;
         applied(parts, parts.controller.image().offset).await;
         opener.send_replace(true);
-        Ok(report)
+        Ok(SeedReport { digest: Some(fingerprint.digest()), ..report })
     }
+}
+
+/// Returns the hash of the folder that a node with these settings would load.
+#[cfg(feature = "program")]
+pub async fn seed_digest(config: &Config) -> Result<Option<String>, StartError> {
+    Ok(Seeding::open(config).await?.0.map(|load| load.fingerprint.digest()))
 }
 
 /// Reports a failed load as a storage error. A new variant of `StartError` would break programs

@@ -57,7 +57,7 @@ pub async fn load_or_wait(
             metadata::set_mark(parts, RESETTING, false).await?;
             metadata::finish_load(parts, fingerprint).await?;
             let warnings = vec![format!("The seed folder '{shown}' has no topics and no schemas")];
-            return Ok(SeedReport { warnings, mismatches: Vec::new() });
+            return Ok(SeedReport { warnings, ..SeedReport::default() });
         }
         StartAction::NoData => {}
         StartAction::Refuse => {
@@ -74,12 +74,10 @@ pub async fn load_or_wait(
             }
             discarded.push(announce_reload(path, &marks::differences(&image, fingerprint)));
         }
-        StartAction::WarnOfChange => {
+        StartAction::WarnOfChange | StartAction::WarnOfOtherData => {
             return Ok(add_to_data(parts, path, folder, fingerprint, local).await);
         }
-        StartAction::Unchanged | StartAction::WarnOfOtherData => {
-            return Ok(report(&image, None));
-        }
+        StartAction::Unchanged => return Ok(report(&image, None)),
     }
     if wait_for_role(parts, local).await? == LoadRole::Serve {
         // The broker that has loaded may have another folder.
@@ -100,10 +98,10 @@ pub async fn load_or_wait(
     metadata::finish_load(parts, fingerprint).await?;
     info!(target: LOGGER, "Loaded {summary} from '{shown}'");
     let warnings = [&discarded[..], &folder.warnings, &warnings].concat();
-    Ok(SeedReport { warnings, mismatches: Vec::new() })
+    Ok(SeedReport { warnings, ..SeedReport::default() })
 }
 
-/// Adds what is new in a changed folder, and reports the differences that remain. A failure does not
+/// Adds what is new in the folder, and reports the differences that remain. A failure does not
 /// keep the broker from starting on its data.
 async fn add_to_data(
     parts: &BrokerParts,
@@ -198,6 +196,11 @@ fn report_on_data(
             marks::differences(image, fingerprint)
         )
     };
+    let kept = format!(
+        "{}The broker keeps its current data. {}",
+        obstacle.map(|it| format!("The additions have failed: {it}. ")).unwrap_or_default(),
+        String::from_iter(advice.iter().flat_map(|it| [it.as_str(), ". "]))
+    );
     let warning = match start_action(image, local) {
         // A reset without the seed deletes all topics. If only some are missing, the user deleted them.
         StartAction::Unchanged if !missing.is_empty() && missing.len() == folder.topics.len() => {
@@ -208,10 +211,7 @@ fn report_on_data(
         }
         StartAction::Unchanged | StartAction::NoData => None,
         StartAction::WarnOfChange => Some(changed(&format!(
-            "{}The broker keeps its current data. {}To delete all data and load the folder again, \
-             start with {RESEED_OPTION}",
-            obstacle.map(|it| format!("The additions have failed: {it}. ")).unwrap_or_default(),
-            String::from_iter(advice.iter().flat_map(|it| [it.as_str(), ". "]))
+            "{kept}To delete all data and load the folder again, start with {RESEED_OPTION}"
         ))),
         StartAction::Vote => Some(changed(&format!(
             "It was not loaded again, because {}. Stop all brokers, and start them with the same \
@@ -219,9 +219,9 @@ fn report_on_data(
             obstacle.unwrap_or("another broker has loaded its own folder")
         ))),
         StartAction::WarnOfOtherData | StartAction::Refuse => Some(format!(
-            "The seed folder '{shown}' was not loaded, because the cluster already has \
-             topics.{missing_note} To load it, use --temporary or an empty data directory. To add \
-             what is missing, run `ottla apply {shown}`"
+            "The cluster already had topics, and differs from the seed folder '{shown}' in \
+             {}.{missing_note} {kept}To load the folder as it is, use --temporary or an empty data directory",
+            marks::missing_parts(image, fingerprint)
         )),
     };
     let mut all = Vec::from_iter(warning);
@@ -231,7 +231,7 @@ fn report_on_data(
              `ottla faults reset` again"
         ));
     }
-    SeedReport { mismatches: all.clone(), warnings: all }
+    SeedReport { mismatches: all.clone(), warnings: all, ..SeedReport::default() }
 }
 
 /// Names the topics of the folder that clients have deleted or emptied since the load. That is no warning,

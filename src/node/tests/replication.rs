@@ -70,8 +70,7 @@ impl Second {
     async fn start(dir: &Path, first: &Broker) -> Self {
         let platform = platform();
         let config = config(dir, "2");
-        quorum::format_if_new(&config, &platform).unwrap();
-        let store = storage::open(&config, &platform).unwrap();
+        let store = ottla_node::open_storage(&config, &platform).unwrap();
         let parts = &first.core.parts;
         let endpoint = Registered {
             listener: "PLAINTEXT".into(),

@@ -95,6 +95,6 @@ pub fn open_logs(
         clock: clock.clone(),
     });
     let coordinator =
-        GroupCoordinator::of_groups(ME, config(), environment(), |_| Some(TOPIC_ID), clock.clone());
+        GroupCoordinator::of_groups(ME, config, environment(), |_| Some(TOPIC_ID), clock.clone());
     (table, coordinator)
 }

@@ -14,6 +14,7 @@ use ottla_protocol::messages::delete_records_response::{
 };
 use ottla_security::acl::Operation;
 use ottla_system::sys::clock::within;
+use ottla_system::sys::tasks::blocking;
 use ottla_types::Offset;
 
 use crate::RequestContext;
@@ -54,6 +55,9 @@ pub async fn handle(
         begun.push((topic.name.clone(), parts.collect::<Vec<_>>()));
     }
     drop(named);
+    for (_, deletion) in begun.iter_mut().flat_map(|(_, parts)| parts) {
+        store_start(deletion).await;
+    }
     let partitions = begun.iter().map(|(_, parts)| parts.len()).sum();
     let deadline = if context.begin_wait(partitions) { deadline } else { Duration::ZERO };
     let mut topics = Vec::new();
@@ -85,6 +89,15 @@ fn begin(topic: AuthorizedTopic<'_>, part: &DeleteRecordsPartition) -> Result<De
     let offset = (part.offset != HIGH_WATERMARK).then_some(Offset(part.offset));
     let target = partition.delete_records(offset).map_err(|error| partition_error(&error))?;
     Ok(Deletion::Begun(partition, target))
+}
+
+/// Kafka stores a new start offset up to a minute later, so that a crash brings deleted records back.
+async fn store_start(deletion: &mut Deletion) {
+    let Deletion::Begun(partition, _) = deletion else { return };
+    let partition = Arc::clone(partition);
+    if !matches!(blocking(move || partition.store_log_start()).await, Ok(Ok(()))) {
+        *deletion = Deletion::Failed(ErrorCode::KafkaStorageError);
+    }
 }
 
 async fn finish(deletion: Deletion, left: Duration) -> Result<Offset, ErrorCode> {

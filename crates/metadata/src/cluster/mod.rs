@@ -4,7 +4,7 @@
 //! new one, which shares all unchanged parts with the previous one. [`ClusterDelta`] has the
 //! differences. Brokers apply deltas; requests are answered from the latest image.
 
-pub mod automatic_minimum;
+pub mod automatic_settings;
 mod broker;
 mod delta;
 pub mod features;
@@ -71,6 +71,8 @@ pub struct ClusterImage {
     /// True if a controller has stored the `min.insync.replicas` of all brokers by itself, and no user
     /// has changed it since.
     pub has_automatic_minimum: bool,
+    /// True if a controller has stored by itself that records do not expire.
+    pub has_automatic_retention: bool,
     /// First producer id that has not been allocated; -1 before the first allocation.
     pub next_producer_id: i64,
     /// Quotas, access control, credentials and tokens.
@@ -158,6 +160,7 @@ impl ClusterImage {
             topic_names: SharedMap::default(),
             configs: SharedMap::default(),
             has_automatic_minimum: false,
+            has_automatic_retention: false,
             next_producer_id: -1,
             security: Security::default(),
             orders: SeenOrders::default(),

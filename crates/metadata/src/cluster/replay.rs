@@ -15,7 +15,7 @@ use ottla_protocol::messages::register_controller_record::RegisterControllerReco
 use ottla_types::{BrokerId, LeaderEpoch, Offset, SortedMap, TopicId, directory};
 use uuid::Uuid;
 
-use super::automatic_minimum;
+use super::automatic_settings;
 use super::isr_history::{IsrHistory, IsrStep, elects_complete_log};
 use super::records::MetadataRecord;
 use super::{
@@ -202,8 +202,11 @@ impl ClusterImage {
             ReplayError::UnknownCode("resource type", i64::from(record.resource_type))
         })?;
         let resource = ConfigResource::new(kind, &*record.resource_name);
-        if automatic_minimum::is_cluster_minimum(record) {
-            self.has_automatic_minimum = automatic_minimum::is_marked(record);
+        if automatic_settings::is_cluster_minimum(record) {
+            self.has_automatic_minimum = automatic_settings::is_marked(record);
+        }
+        if automatic_settings::is_cluster_retention(record) {
+            self.has_automatic_retention = automatic_settings::is_marked(record);
         }
         let mut settings = self.configs.get(&resource).cloned().unwrap_or_default();
         let map = Arc::make_mut(&mut settings);

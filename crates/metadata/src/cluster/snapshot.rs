@@ -16,7 +16,7 @@ use ottla_protocol::messages::register_controller_record::{
 use ottla_protocol::messages::topic_record::TopicRecord;
 use ottla_types::{BrokerId, TopicId};
 
-use super::automatic_minimum;
+use super::automatic_settings;
 use super::records::MetadataRecord;
 use super::replay::Features;
 use super::{
@@ -90,8 +90,11 @@ impl ClusterImage {
                     value: Some(value.into()),
                     ..Default::default()
                 };
-                if self.has_automatic_minimum && automatic_minimum::is_cluster_minimum(&record) {
-                    automatic_minimum::mark(&mut record);
+                if self.has_automatic_minimum && automatic_settings::is_cluster_minimum(&record)
+                    || self.has_automatic_retention
+                        && automatic_settings::is_cluster_retention(&record)
+                {
+                    automatic_settings::mark(&mut record);
                 }
                 sink(record.into())?;
             }

@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_config::retention::RetentionChoice;
 use ottla_protocol::messages::abort_transaction_record::AbortTransactionRecord;
 use ottla_protocol::messages::begin_transaction_record::BeginTransactionRecord;
 use ottla_protocol::messages::config_record::ConfigRecord;
@@ -61,6 +62,10 @@ pub struct ControllerOptions {
     pub min_insync_replicas: i32,
     /// True if the user has set that key, and false if it has its default.
     pub has_explicit_minimum: bool,
+    /// What the static settings say about the expiry of records.
+    pub retention: RetentionChoice,
+    /// False if Kafka has formatted this node's metadata directory, or has written the data in it.
+    pub is_formatted_by_ottla: bool,
     /// `unclean.leader.election.enable`.
     pub unclean_leader_election: bool,
     /// `broker.session.timeout.ms`.
@@ -93,6 +98,8 @@ impl Default for ControllerOptions {
             partition_limits: PartitionLimits::NONE,
             min_insync_replicas: 1,
             has_explicit_minimum: false,
+            retention: RetentionChoice::Open,
+            is_formatted_by_ottla: false,
             unclean_leader_election: false,
             session_timeout: Duration::from_secs(9),
             max_idle_interval: Duration::from_millis(500),
@@ -179,7 +186,7 @@ impl ControllerMachine {
 
     /// Makes this node the active controller, and returns what it must write first: the bootstrap
     /// records of an empty log, the end of a transaction that the previous controller left open, or an
-    /// edited `min.insync.replicas`.
+    /// edited `min.insync.replicas` or retention.
     pub fn activate(
         &mut self,
         now: Now,
@@ -203,6 +210,7 @@ impl ControllerMachine {
             records.extend(self.bootstrap_records(bootstrap));
         }
         records.extend(self.follow_edited_minimum());
+        records.extend(self.follow_retention_choice());
         Decision { records, ..Decision::nothing() }
     }
 

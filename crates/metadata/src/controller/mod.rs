@@ -31,6 +31,7 @@ mod sessions;
 mod setting_rules;
 mod start;
 mod stored_minimum;
+mod stored_retention;
 #[cfg(test)]
 mod tests;
 mod tokens;

@@ -6,14 +6,14 @@
 
 use super::machine::{ControllerMachine, MIN_INSYNC_REPLICAS, config_record};
 use crate::cluster::records::MetadataRecord;
-use crate::cluster::{ConfigResource, automatic_minimum};
+use crate::cluster::{ConfigResource, automatic_settings};
 
 /// Marks the record as the controller's own choice, if it stores the cluster's minimum.
 pub(super) fn mark_as_automatic(record: &mut MetadataRecord) {
     if let MetadataRecord::Config(record) = record
-        && automatic_minimum::is_cluster_minimum(record)
+        && automatic_settings::is_cluster_minimum(record)
     {
-        automatic_minimum::mark(record);
+        automatic_settings::mark(record);
     }
 }
 
@@ -45,7 +45,7 @@ impl ControllerMachine {
         follows.then(|| self.static_minimum_record())
     }
 
-    fn is_only_node(&self) -> bool {
+    pub(super) fn is_only_node(&self) -> bool {
         let image = self.image.stable();
         let mut nodes = image.brokers.keys().chain(image.controllers.keys());
         self.options.local_broker.is_some()

@@ -406,6 +406,7 @@ impl Fetcher {
         let surroundings = Arc::clone(&self.surroundings);
         let throttle = &surroundings.throttles.follower;
         let (mut out_of_range, mut throttled) = (Vec::new(), ThrottledBytes::default());
+        let mut new_starts = Vec::new();
         for topic in response.responses {
             for data in topic.partitions {
                 let id = PartitionId { topic_id: topic.topic_id, partition: data.partition_index };
@@ -422,6 +423,9 @@ impl Fetcher {
                 }
                 let outcome = outcome::apply(partition, &asked, answer.as_ref().map_err(|e| *e));
                 if let (Ok(fetched), Outcome::Continue(next)) = (&answer, &outcome) {
+                    if next.log_start > asked.log_start {
+                        new_starts.push(Arc::clone(partition));
+                    }
                     if fetched.diverging.is_some() && !partition.has_matched_leader() {
                         // This high watermark did not count, and a session does not repeat it.
                         self.plan.lost();
@@ -436,6 +440,12 @@ impl Fetcher {
             }
         }
         throttle.passed(throttled, &*surroundings.clock);
+        // The next fetch reports these starts, and the leader then acknowledges a DeleteRecords request.
+        for partition in new_starts {
+            if let Err(error) = partition.store_log_start() {
+                tracing::warn!(partition = %partition.name(), %error, "cannot store the log start offset");
+            }
+        }
         if !out_of_range.is_empty() {
             self.find_ranges(&out_of_range).await;
         }

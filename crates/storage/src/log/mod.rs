@@ -173,6 +173,9 @@ pub trait Rewound: Send + Sync + std::fmt::Debug {
     /// A log gets its second segment. When this returns, the checkpoint must have a recovery point
     /// for it: without one, recovery accepts the hole that a power failure leaves between segments.
     fn ensure_recovery_point(&self) -> io::Result<()>;
+
+    /// Writes the start offsets of all logs in the directory, unless the checkpoint has them already.
+    fn store_log_starts(&self) -> io::Result<()>;
 }
 
 /// A log; see the module.

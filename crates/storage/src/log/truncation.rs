@@ -1,6 +1,7 @@
 //! Removal of records: truncation at the end of a log, deletion at its start.
 
 use std::io;
+use std::sync::Arc;
 
 use ottla_system::sys::page_cache::{CacheMiss, OnMiss};
 use ottla_system::sys::removal::{Finding, Order};
@@ -13,7 +14,7 @@ use super::retention::{
     DeletionReason, LogPosition, RetentionPolicy, SegmentSummary, deletable, keep_uncopied,
 };
 use super::segment::Segment;
-use super::{Log, LogError, LogKind, TieringConfig};
+use super::{Log, LogError, LogKind, Rewound, TieringConfig};
 
 /// Time until the removal of deleted files is tried again.
 pub const REMOVAL_RETRY_MS: i64 = 60_000;
@@ -195,6 +196,11 @@ impl Log {
         self.check_online()?;
         self.move_log_start(offset.min(self.log_end));
         Ok(())
+    }
+
+    /// Returns the checkpoints of the log's directory, so that a caller can write them without its lock.
+    pub fn checkpoints(&self) -> Option<Arc<dyn Rewound>> {
+        self.rewound.clone()
     }
 
     pub(super) fn move_log_start(&mut self, offset: Offset) {

@@ -7,14 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_system::sys::disk::{Disk, DiskLock, is_transient, read_small_file, replace_file};
 use ottla_system::sys::removal::Order;
-use ottla_types::{DirectoryId, Offset, SortedMap, TopicPartition};
+use ottla_types::{BrokerId, DirectoryId, Offset, SortedMap, TopicPartition};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::meta_properties::MetaProperties;
 use crate::log::checkpoint_text::{decode_offsets, encode_offsets};
 use crate::log::file_names::{
     CLEAN_SHUTDOWN, CLEANER_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT,
-    LOG_START_COPY, RECOVERY_POINT_CHECKPOINT,
+    LOG_START_COPY, META_PROPERTIES, RECOVERY_POINT_CHECKPOINT,
 };
 use crate::log::pending_jobs::PendingJobs;
 use crate::log::{DirectoryHealth, LogMarks, Rewound};
@@ -98,6 +99,20 @@ impl LogDirectory {
     /// Whether it is usable.
     pub fn health(&self) -> &Arc<DirectoryHealth> {
         &self.health
+    }
+
+    /// Formats a directory that was opened without `meta.properties`.
+    pub fn store_identity(&self, cluster_id: &str, node_id: BrokerId) -> io::Result<()> {
+        let cluster_id = cluster_id.to_owned();
+        let identity = MetaProperties { cluster_id, node_id, directory_id: Some(self.id) };
+        identity.write(&*self.disk, &self.path)?;
+        self.lock.iter().for_each(|lock| lock.require_file(&self.path.join(META_PROPERTIES)));
+        Ok(())
+    }
+
+    /// Fails if the directory has been deleted or moved.
+    pub(super) fn check_lock(&self) -> io::Result<()> {
+        self.lock.as_ref().map_or(Ok(()), |lock| lock.check())
     }
 
     /// False if the system lacks [`Self::sync_all`].
@@ -347,6 +362,10 @@ impl Rewound for LogDirectory {
 
     fn ensure_recovery_point(&self) -> io::Result<()> {
         self.write_missing_recovery_points()
+    }
+
+    fn store_log_starts(&self) -> io::Result<()> {
+        self.attempt(|| self.write_log_starts())
     }
 }
 

@@ -10,7 +10,7 @@ use ottla_system::properties;
 use ottla_system::sys::disk::{Disk, read_small_file, replace_file};
 use ottla_types::{BrokerId, DirectoryId, SortedMap, parse_uuid, uuid_text};
 
-use crate::log::file_names::META_PROPERTIES;
+use crate::log::file_names::{BOOTSTRAP_CHECKPOINT, META_PROPERTIES};
 
 /// The file's contents, version 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +60,13 @@ impl MetaProperties {
         };
         let text = String::from_utf8(bytes).map_err(|error| malformed(error.to_string()))?;
         Self::parse(&text).map(Some).map_err(malformed)
+    }
+
+    /// Returns true unless Ottla has formatted the directory. Java begins a properties file with a comment.
+    /// Ottla drops that when it adds a directory id, but those versions of Kafka have left another file.
+    pub fn is_formatted_by_kafka(disk: &dyn Disk, dir: &Path) -> bool {
+        let bytes = read_small_file(disk, &dir.join(META_PROPERTIES), MAX_LEN).ok().flatten();
+        bytes.is_none_or(|it| it.starts_with(b"#")) || disk.exists(&dir.join(BOOTSTRAP_CHECKPOINT))
     }
 
     /// Writes the file durably, and replaces an existing one.

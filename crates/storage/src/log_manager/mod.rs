@@ -19,6 +19,7 @@ mod directory;
 mod duplicates;
 mod letter_case;
 mod loading;
+mod locks;
 mod log_starts;
 mod maintenance;
 pub mod meta_properties;
@@ -47,9 +48,10 @@ use self::busy_folders::BusyFolder;
 pub use self::cleaning::FailedLogs;
 use self::directory::LogDirectory;
 pub use self::loading::Known;
+pub use self::locks::DirectoryLocks;
 use self::meta_properties::{MetaProperties, MetaPropertiesError};
 pub use self::moving::{FutureLog, may_move};
-use crate::log::file_names::{LOCK, META_PROPERTIES, METADATA_LOG};
+use crate::log::file_names::{META_PROPERTIES, METADATA_LOG};
 use crate::log::files::OpenFiles;
 use crate::log::{Log, LogConfig, LogError, LogKind, LogMarks, LogOptions, reserve};
 
@@ -242,9 +244,23 @@ impl std::fmt::Debug for LogStore {
 
 impl LogStore {
     /// Locks the directories and checks their identity. Loads no logs.
+    #[cfg(any(test, feature = "testing"))]
     pub fn open(options: StoreOptions) -> Result<Self, StoreError> {
+        let StoreOptions { disk, log_dirs, metadata_log_dir, .. } = &options;
+        let locks = DirectoryLocks::take(&**disk, log_dirs, metadata_log_dir)?;
+        Self::open_locked(options, locks, &[])
+    }
+
+    /// Checks the identity of locked directories, and loads no logs. The `added` directories need not be
+    /// formatted, and get an id that stays in memory until [`LogDirectory::store_identity`].
+    pub fn open_locked(
+        options: StoreOptions,
+        locks: DirectoryLocks,
+        added: &[PathBuf],
+    ) -> Result<Self, StoreError> {
         let files = OpenFiles::new(options.disk.clone(), options.open_files);
-        let mut opened = Opening { options: &options, cluster_id: None, seen: HashMap::default() };
+        let seen = HashMap::default();
+        let mut opened = Opening { options: &options, locks, added, cluster_id: None, seen };
         let mut directories = Vec::new();
         for path in &options.log_dirs {
             directories.push(opened.directory(path)?);
@@ -319,6 +335,21 @@ impl LogStore {
     /// The directories that have not failed.
     pub fn online(&self) -> impl Iterator<Item = &Arc<LogDirectory>> {
         self.directories.iter().filter(|directory| directory.health().is_online())
+    }
+
+    /// Takes the directories offline that have been deleted or moved, and fails if the metadata directory
+    /// is among them.
+    pub fn check_directories(&self) -> io::Result<()> {
+        let check = |directory: &LogDirectory| {
+            directory
+                .check_lock()
+                .inspect_err(|error| directory.health().fail(directory.path(), error))
+        };
+        check(&self.metadata_directory)?;
+        for directory in self.online().filter(|it| !Arc::ptr_eq(it, &self.metadata_directory)) {
+            let _ = check(directory);
+        }
+        Ok(())
     }
 
     /// True if no directory has failed, so that a log that was not found does not exist.
@@ -563,22 +594,19 @@ fn agreed_epoch(directories: &[Arc<LogDirectory>]) -> i64 {
 /// The identities of the directories that are already open.
 struct Opening<'o> {
     options: &'o StoreOptions,
+    locks: DirectoryLocks,
+    added: &'o [PathBuf],
     cluster_id: Option<String>,
     seen: HashMap<DirectoryId, PathBuf>,
 }
 
 impl Opening<'_> {
-    /// Locks a directory and reads its identity. A directory that cannot be read is offline, unless
+    /// Reads the identity of a directory. A directory that cannot be read is offline, unless
     /// it contains the metadata log.
     fn directory(&mut self, path: &Path) -> Result<Arc<LogDirectory>, StoreError> {
         let disk = &self.options.disk;
         let is_metadata = *path == self.options.metadata_log_dir;
-        let lock = match disk.lock(&path.join(LOCK)) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                return Err(StoreError::Locked(path.to_owned()));
-            }
-            other => other,
-        };
+        let lock = self.locks.remove(path);
         let failed = |source: io::Error| {
             let id = self.options.random.uuid();
             let directory = LogDirectory::new(disk.clone(), path.to_owned(), id, None);
@@ -591,14 +619,13 @@ impl Opening<'_> {
         };
         let lock = match lock {
             Ok(lock) => lock,
-            Err(error) if is_metadata && error.kind() == io::ErrorKind::NotFound => {
-                return Err(StoreError::NotFormatted(path.to_owned()));
-            }
             Err(error) => return failed(error),
         };
         let identity = match MetaProperties::read(&**disk, path) {
-            Ok(Some(identity)) => identity,
-            Ok(None) => return Err(StoreError::NotFormatted(path.to_owned())),
+            Ok(None) if !self.added.iter().any(|added| added == path) => {
+                return Err(StoreError::NotFormatted(path.to_owned()));
+            }
+            Ok(identity) => identity,
             Err(error) if is_metadata => return Err(error.into()),
             Err(error) => return failed(io::Error::other(error.to_string())),
         };
@@ -606,6 +633,11 @@ impl Opening<'_> {
             let reason = format!("holds {METADATA_LOG}, which belongs into the metadata directory");
             return Err(StoreError::Identity { path: path.to_owned(), reason });
         }
+        let Some(identity) = identity else {
+            let id = self.options.random.uuid();
+            return Ok(LogDirectory::new(disk.clone(), path.to_owned(), id, Some(lock)));
+        };
+        lock.require_file(&path.join(META_PROPERTIES));
         let id = match self.identify(path, identity)? {
             Ok(id) => id,
             Err(error) => return failed(error),

@@ -5,6 +5,7 @@
 //! microseconds, passing it to another thread takes longer.
 
 use std::fmt::Debug;
+use std::fs::OpenOptions;
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
@@ -25,6 +26,15 @@ pub enum Open {
     Create,
     /// It must not exist; read and write.
     CreateNew,
+}
+
+impl Open {
+    pub(super) fn options(self) -> OpenOptions {
+        let mut options = OpenOptions::new();
+        options.read(true).write(self != Self::Read);
+        options.create(self == Self::Create).create_new(self == Self::CreateNew);
+        options
+    }
 }
 
 /// An entry of a directory.
@@ -60,6 +70,7 @@ pub trait Disk: Send + Sync + Debug + 'static {
     fn space(&self, path: &Path) -> io::Result<(u64, u64)>;
     /// Takes an exclusive lock on a file, which is created if needed. It ends when the returned
     /// guard is dropped or the process ends. `WouldBlock` if another process keeps the lock.
+    /// Changes below the file's directory fail from the moment when [`DiskLock::check`] would.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
     /// As [`Self::create_dir_all`]. If `is_private`, only their owner can enter the directories that it
     /// creates. Those that exist keep their permissions.
@@ -109,6 +120,14 @@ pub trait DiskLock: Send + Sync + Debug {
     /// Syncs the whole volume that contains the file, for directories with so many files that
     /// syncing them one by one takes longer. Also returns write errors since the lock was taken.
     fn sync_all_beside(&self) -> io::Result<()>;
+
+    /// Fails once the locked file is no longer at its path, because its directory was deleted or moved.
+    fn check(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Makes [`Self::check`] also fail without this file. `rm -r DIRECTORY/*` leaves a hidden lock file.
+    fn require_file(&self, _path: &Path) {}
 }
 
 /// An open file.
@@ -194,6 +213,13 @@ pub fn is_exhaustion(error: &io::Error) -> bool {
 pub fn is_busy(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::ResourceBusy
         || error.raw_os_error().is_some_and(|code| files::BUSY.contains(&code))
+}
+
+/// Returns true if a message contains the system's error for a full disk or an exhausted quota.
+pub fn mentions_full_disk(message: &str) -> bool {
+    files::FULL
+        .iter()
+        .any(|code| message.contains(&io::Error::from_raw_os_error(*code).to_string()))
 }
 
 /// True if an operation can succeed later, and the disk has not failed.

@@ -10,6 +10,7 @@ pub mod descriptors;
 pub mod disk;
 pub mod file_rules;
 pub mod hash;
+mod locked_directory;
 pub mod memory;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory_disk;

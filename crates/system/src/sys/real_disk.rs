@@ -1,18 +1,18 @@
 //! The operating system's file system.
 
 use crate::sys::hash::HashSet;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, UNIX_EPOCH};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use super::disk::{Disk, DiskFile, DiskLock, Entry, Open};
+use super::locked_directory::LockedDirectory;
 use super::os::{self, FileId, files};
-use super::predecessor::once_free;
 use super::random::Random;
 use super::read_ahead::{Advice, ReadAhead};
 use super::recent_pages::{self, FileKey};
@@ -24,7 +24,11 @@ use super::windows_disk::WindowsDisk;
 #[derive(Clone, Debug, Default)]
 pub struct RealDisk {
     syncs: Syncs,
+    locked: LockedDirectories,
 }
+
+/// The directories that were locked through one disk.
+type LockedDirectories = Arc<RwLock<Vec<Arc<LockedDirectory>>>>;
 
 /// Whether syncs reach the system; `None` if they always do.
 #[derive(Clone, Debug, Default)]
@@ -44,7 +48,15 @@ impl RealDisk {
 
     /// For data that nobody opens after a power failure: see [`Disk::require_syncs`].
     pub fn temporary() -> Arc<dyn Disk> {
-        Self { syncs: Syncs(Some(Arc::default())) }.into_shared()
+        Self { syncs: Syncs(Some(Arc::default())), ..Self::default() }.into_shared()
+    }
+
+    /// Returns the innermost locked directory that contains a path, and the rest of the path.
+    fn locked_above<'p>(&self, path: &'p Path) -> Option<(Arc<LockedDirectory>, &'p Path)> {
+        let locked = self.locked.read();
+        let above = locked.iter().filter_map(|it| Some((it, path.strip_prefix(it.path()).ok()?)));
+        let (directory, name) = above.min_by_key(|(_, name)| name.as_os_str().len())?;
+        Some((Arc::clone(directory), name))
     }
 
     #[expect(clippy::disallowed_methods, reason = "another program holds a file in real time")]
@@ -58,21 +70,10 @@ impl RealDisk {
 
 impl Disk for RealDisk {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>> {
-        let mut options = OpenOptions::new();
-        options.read(true);
-        match how {
-            Open::Read => {}
-            Open::Write => {
-                options.write(true);
-            }
-            Open::Create => {
-                options.write(true).create(true);
-            }
-            Open::CreateNew => {
-                options.write(true).create_new(true);
-            }
-        }
-        let file = options.open(path)?;
+        let file = match (how != Open::Read).then(|| self.locked_above(path)).flatten() {
+            Some((directory, name)) => directory.for_change()?.open_file(name, how)?,
+            None => how.options().open(path)?,
+        };
         let file = Arc::new_cyclic(|this| RealFile {
             file,
             key: AtomicU32::new(0),
@@ -84,7 +85,10 @@ impl Disk for RealDisk {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(path)
+        match self.locked_above(path) {
+            Some((directory, name)) => directory.create_dir_all(name),
+            None => fs::create_dir_all(path),
+        }
     }
 
     fn create_data_dir(&self, path: &Path, is_private: bool) -> io::Result<()> {
@@ -121,14 +125,26 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        files::rename(from, to)
+        match self.locked_above(from).zip(self.locked_above(to)) {
+            Some(((source, from), (target, to))) => {
+                let handle = source.for_change()?;
+                let is_same = Arc::ptr_eq(&source, &target);
+                handle.rename(from, if is_same { handle } else { target.for_change()? }, to)
+            }
+            None => files::rename(from, to),
+        }
     }
 
     fn delete_file(&self, path: &Path, _: Order) -> io::Result<()> {
-        files::remove_file(path)
+        match self.locked_above(path) {
+            Some((directory, name)) => directory.for_change()?.remove_file(name),
+            None => files::remove_file(path),
+        }
     }
 
     fn delete_dir(&self, path: &Path, _: Order) -> io::Result<()> {
+        // A log has got a random name before its deletion, which no other directory contains.
+        self.locked_above(path).map_or(Ok(()), |(directory, _)| directory.check())?;
         files::remove_dir_all(path)
     }
 
@@ -150,12 +166,13 @@ impl Disk for RealDisk {
         if files::id_at(path).is_ok_and(|id| held.contains(&id)) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        let mut options = OpenOptions::new();
-        let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
-        once_free(|| files::try_lock(&file))?;
-        let inode = files::id(&file)?;
-        held.insert(inode);
-        Ok(Box::new(RealLock { file, inode, syncs: self.syncs.clone() }))
+        let (file, directory) = LockedDirectory::lock(path)?;
+        let directory = Arc::new(directory);
+        held.insert(directory.lock_id());
+        let mut locked = self.locked.write();
+        locked.retain(|it| it.path() != directory.path());
+        locked.push(Arc::clone(&directory));
+        Ok(Box::new(RealLock { file, directory, disk: self.clone() }))
     }
 
     fn check_not_held(&self, path: &Path) -> io::Result<()> {
@@ -175,8 +192,8 @@ static HELD: Mutex<Option<HashSet<FileId>>> = Mutex::new(None);
 #[derive(Debug)]
 struct RealLock {
     file: File,
-    inode: FileId,
-    syncs: Syncs,
+    directory: Arc<LockedDirectory>,
+    disk: RealDisk,
 }
 
 impl DiskLock for RealLock {
@@ -185,7 +202,15 @@ impl DiskLock for RealLock {
     }
 
     fn sync_all_beside(&self) -> io::Result<()> {
-        self.syncs.run(|| os::sync_file_system(&self.file))
+        self.disk.syncs.run(|| os::sync_file_system(&self.file))
+    }
+
+    fn check(&self) -> io::Result<()> {
+        self.directory.check()
+    }
+
+    fn require_file(&self, path: &Path) {
+        self.directory.require_file(path);
     }
 }
 
@@ -193,7 +218,11 @@ impl Drop for RealLock {
     fn drop(&mut self) {
         let _ = files::unlock(&self.file);
         if let Some(held) = HELD.lock().as_mut() {
-            held.remove(&self.inode);
+            held.remove(&self.directory.lock_id());
+        }
+        // The path of a lost directory is somebody else's, also for a thread that has not ended yet.
+        if !self.directory.is_lost() {
+            self.disk.locked.write().retain(|it| !Arc::ptr_eq(it, &self.directory));
         }
     }
 }
@@ -482,6 +511,47 @@ mod tests {
         assert_eq!(RealDisk::default().lock(&path).unwrap_err().kind(), io::ErrorKind::WouldBlock);
         drop(first);
         RealDisk::default().lock(&path).unwrap();
+    }
+
+    #[test]
+    fn nothing_changes_at_the_path_of_a_directory_that_was_deleted_moved_or_emptied() {
+        if os::IS_WINDOWS {
+            return;
+        }
+        let losses: [fn(&Path); 4] = [
+            |dir| fs::remove_dir_all(dir).unwrap(),
+            |dir| fs::rename(dir, dir.with_extension("moved")).unwrap(),
+            |dir| fs::remove_file(dir.join(".lock")).unwrap(),
+            |dir| fs::remove_file(dir.join("identity")).unwrap(),
+        ];
+        for lose in losses {
+            let top = tempfile::tempdir().unwrap();
+            let (disk, dir) = (RealDisk::default(), top.path().join("data"));
+            disk.create_dir_all(&dir).unwrap();
+            let lock = disk.lock(&dir.join(".lock")).unwrap();
+            disk.open(&dir.join("identity"), Open::CreateNew).unwrap();
+            lock.require_file(&dir.join("identity"));
+            disk.create_dir_all(&dir.join("a/b")).unwrap();
+            lock.check().unwrap();
+
+            lose(&dir);
+            fs::create_dir_all(dir.join("theirs")).unwrap();
+            let theirs = dir.join("theirs/file");
+            fs::write(&theirs, "").unwrap();
+            lock.check().unwrap_err();
+            drop(lock);
+            for result in [
+                disk.open(&theirs, Open::Write).map(drop),
+                disk.open(&dir.join("new"), Open::Create).map(drop),
+                disk.create_dir_all(&dir.join("new")),
+                disk.rename(&theirs, &dir.join("new")),
+                disk.remove_file(&theirs),
+                disk.remove_dir_all(&dir.join("theirs")),
+            ] {
+                assert!(result.unwrap_err().to_string().contains("deleted or moved"));
+            }
+            assert!(theirs.exists() && !dir.join("new").exists());
+        }
     }
 
     #[test]

@@ -62,6 +62,10 @@ impl Checkpoint {
 }
 
 impl Rewound for Checkpoint {
+    fn store_log_starts(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     fn ensure_recovery_point(&self) -> io::Result<()> {
         Ok(())
     }

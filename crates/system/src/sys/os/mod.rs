@@ -18,6 +18,8 @@ mod linux;
 mod netlink;
 mod portable;
 #[cfg(target_os = "linux")]
+mod proc_sockets;
+#[cfg(target_os = "linux")]
 mod process_tree;
 #[cfg(unix)]
 mod unix;
@@ -27,6 +29,7 @@ mod windows;
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::net::IpAddr;
+use std::path::PathBuf;
 
 use memmap2::MmapMut;
 use rustix::fd::AsFd;
@@ -37,8 +40,8 @@ use self::unix as family;
 #[cfg(windows)]
 use self::windows as family;
 pub use family::{
-    children, descriptors, files, foreground, lock_holder, process, resolver, signals, sockets,
-    terminal,
+    children, descriptors, directory, files, foreground, lock_holder, process, resolver, signals,
+    sockets, terminal,
 };
 
 pub const IS_WINDOWS: bool = cfg!(windows);
@@ -166,6 +169,10 @@ per_system! {
     /// Returns the current route from one of this computer's addresses to another address. Nothing
     /// is sent.
     fn find_route(from: IpAddr, to: IpAddr) -> io::Result<Route>;
+
+    /// Returns the process that listens on a TCP port, and the paths of its open files. Returns `None` if
+    /// there are several, or if this user may not look at it.
+    fn find_listener(port: u16) -> Option<(u32, Vec<PathBuf>)>;
 
     /// One read from the page cache: `WouldBlock` if it would wait for the disk, `Unsupported` if
     /// the system or the file system cannot tell.

@@ -3,6 +3,8 @@
 use std::fs::File;
 use std::io;
 use std::net::IpAddr;
+use std::path::PathBuf;
+use std::process::Command;
 
 use memmap2::MmapMut;
 use rustix::fd::AsFd;
@@ -60,6 +62,21 @@ pub fn can_find_routes() -> bool {
 
 pub fn find_route(_: IpAddr, _: IpAddr) -> io::Result<Route> {
     Err(io::ErrorKind::Unsupported.into())
+}
+
+/// macOS has `lsof`. Without it, nothing is found.
+pub fn find_listener(port: u16) -> Option<(u32, Vec<PathBuf>)> {
+    let lsof = |arguments: &[&str]| {
+        let output = Command::new("lsof").arg("-nP").args(arguments).output().ok()?;
+        Some(String::from_utf8_lossy_owned(output.stdout))
+    };
+    let process: u32 =
+        lsof(&["-t", &format!("-iTCP:{port}"), "-sTCP:LISTEN"])?.trim().parse().ok()?;
+    let fields = lsof(&["-Fn", "-p", &process.to_string()])?;
+    Some((
+        process,
+        fields.lines().filter_map(|line| Some(line.strip_prefix('n')?.into())).collect(),
+    ))
 }
 
 pub fn read_cached(_: &File, _: &mut [u8], _: u64) -> io::Result<usize> {

@@ -1,8 +1,8 @@
 //! Job control over child processes, for `ottla cluster` and `ottla run`.
 
-use std::io;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Child, Command, ExitStatus};
+use std::{fs, io};
 
 use rustix::io::retry_on_intr;
 use rustix::process::{
@@ -20,6 +20,23 @@ fn pid(process: u32) -> io::Result<Pid> {
 /// Starts a child that a signal to this process's whole group does not reach.
 pub fn spawn_in_own_group(command: &mut Command) -> io::Result<Child> {
     command.process_group(0).spawn()
+}
+
+/// Keeps children from inheriting the descriptors that this process has inherited, apart from the standard
+/// three. Otherwise a daemon would keep its caller's locks and pipes for ever.
+#[expect(
+    unsafe_code,
+    reason = "rustix changes only descriptors that something in this program owns"
+)]
+pub fn keep_descriptors_private() {
+    let listing = fs::read_dir("/proc/self/fd").or_else(|_| fs::read_dir("/dev/fd"));
+    let numbers = listing.into_iter().flatten().flatten();
+    for number in numbers.filter_map(|it| it.file_name().to_str()?.parse().ok()) {
+        if number > libc::STDERR_FILENO {
+            // SAFETY: the call changes only a flag, and fails if there is no such descriptor.
+            unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
+        }
+    }
 }
 
 fn number(signal: ChildSignal) -> Signal {

@@ -2,6 +2,7 @@
 
 use std::fs::{self, DirBuilder, DirEntry, File, Metadata, OpenOptions, Permissions};
 use std::io::{self, IoSlice};
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{
     DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
 };
@@ -18,6 +19,9 @@ pub use std::fs::{remove_dir_all, remove_file, rename};
 /// The codes for exhausted descriptors, in this process and in the system, and for exhausted memory.
 pub const EXHAUSTED: &[i32] =
     &[Errno::MFILE.raw_os_error(), Errno::NFILE.raw_os_error(), Errno::NOMEM.raw_os_error()];
+
+/// The codes for a full disk and for an exhausted quota.
+pub const FULL: &[i32] = &[Errno::NOSPC.raw_os_error(), Errno::DQUOT.raw_os_error()];
 
 /// The codes that can mean only that a file is open. On mounts of Windows, its sharing violations
 /// arrive under several.
@@ -93,11 +97,28 @@ pub fn space(path: &Path) -> io::Result<(u64, u64)> {
     Ok((volume.f_blocks.saturating_mul(unit), volume.f_bavail.saturating_mul(unit)))
 }
 
+/// The number of bytes that Ottla's program locks. Kafka and programs that embed a broker lock the whole
+/// file, so the lock itself tells `ottla stop` whose it is, whatever the binary is called.
+pub(super) const PROGRAM_LOCK_LENGTH: u16 = 9404;
+
 /// Takes the kind of lock that Java uses. `WouldBlock` if another process has it.
+#[expect(unsafe_code, reason = "rustix locks only whole files")]
 pub fn try_lock(file: &File) -> io::Result<()> {
-    match fcntl_lock(file, FlockOperation::NonBlockingLockExclusive) {
-        Err(Errno::ACCESS | Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
-        locked => Ok(locked?),
+    let length = if super::process::is_program() { PROGRAM_LOCK_LENGTH } else { 0 };
+    // SAFETY: zeros are a valid `flock`, which the call only reads, and the descriptor is open.
+    let result = unsafe {
+        let mut lock: libc::flock = std::mem::zeroed();
+        lock.l_type = libc::F_WRLCK as _;
+        lock.l_len = length.into();
+        libc::fcntl(file.as_raw_fd(), libc::F_SETLK, &raw const lock)
+    };
+    if result == 0 {
+        return Ok(());
+    }
+    let error = io::Error::last_os_error();
+    match Errno::from_io_error(&error) {
+        Some(Errno::ACCESS | Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
+        _ => Err(error),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The process that has locked a data directory, for `ottla stop`.
+//! The process that has locked a data directory, for `ottla stop` and `ottla --detach`.
 //!
 //! The system names the holder of the lock, so no file with a process id can go stale. A process that
 //! holds the lock itself must not look for it here, because closing the file would release it.
@@ -7,16 +7,22 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use rustix::process::{Flock, FlockType, fcntl_getlk};
+use rustix::process::{Flock, FlockType, Pid, Signal, fcntl_getlk, kill_process};
+use tokio::signal::unix::{self, SignalKind};
 
-use crate::sys::os::{ChildSignal, children};
+use super::files::PROGRAM_LOCK_LENGTH;
+
+/// Wakes a broker. A process that does not listen for it yet ignores it.
+const WAKE: Signal = Signal::URG;
 
 /// A process that has a lock.
 #[derive(Debug)]
 pub struct LockHolder {
     lock: PathBuf,
     /// This is `None` if the process is in another container or on another computer.
-    process: Option<u32>,
+    process: Option<Pid>,
+    /// See [`PROGRAM_LOCK_LENGTH`].
+    has_lock_of_program: bool,
 }
 
 impl LockHolder {
@@ -25,32 +31,62 @@ impl LockHolder {
         let held = fcntl_getlk(File::open(lock)?, &Flock::from(FlockType::WriteLock))?;
         Ok(held.map(|held| Self {
             lock: lock.to_owned(),
-            process: held.pid.and_then(|pid| pid.as_raw_nonzero().get().try_into().ok()),
+            process: held.pid,
+            has_lock_of_program: held.length == u64::from(PROGRAM_LOCK_LENGTH),
         }))
+    }
+
+    /// Returns the id of the process, if it has one in this container.
+    pub fn process(&self) -> Option<u32> {
+        self.process?.as_raw_nonzero().get().try_into().ok()
+    }
+
+    /// Returns true if the holder is Ottla's program, of any version.
+    pub fn is_ottla(&self) -> bool {
+        self.has_lock_of_program || self.program().is_ok_and(|it| is_named_ottla(&it))
     }
 
     /// Asks the holder to shut down. It fails without a signal unless the holder is Ottla's program.
     pub fn ask_to_stop(&self) -> io::Result<()> {
+        self.signal(Signal::TERM, self.is_ottla())
+    }
+
+    /// Ends the holder's [`WakeUps::wait`]. It fails without a signal if the holder has no such wait.
+    pub fn wake(&self) -> io::Result<()> {
+        self.signal(WAKE, self.has_lock_of_program)
+    }
+
+    fn signal(&self, signal: Signal, is_understood: bool) -> io::Result<()> {
         let elsewhere = || io::Error::other("it runs in another container or on another computer");
         let process = self.process.ok_or_else(elsewhere)?;
-        let program = program_of(process);
+        let refusal = (!is_understood).then(|| match self.program() {
+            Ok(program) if is_named_ottla(&program) => "is another version of Ottla".to_owned(),
+            Ok(program) => format!("is {program:?}, not Ottla"),
+            Err(error) => format!("cannot be identified: {error}"),
+        });
         // Looking again shows that the program is the holder's, and that the id was not used anew.
         if !self.has_lock()? {
             return Ok(());
         }
-        let program = program.map_err(|error| {
-            io::Error::other(format!("process {process} cannot be identified: {error}"))
-        })?;
-        if !is_ottla(&program) {
-            return Err(io::Error::other(format!("process {process} is {program:?}, not Ottla")));
+        if let Some(refusal) = refusal {
+            return Err(io::Error::other(format!(
+                "process {} {refusal}",
+                process.as_raw_nonzero()
+            )));
         }
-        children::signal(process, ChildSignal::Terminate)
+        match kill_process(process, signal) {
+            Err(rustix::io::Errno::SRCH) => Ok(()),
+            result => Ok(result?),
+        }
     }
 
     /// Returns true once the holder has released the lock and has ended.
     pub fn has_ended(&self) -> io::Result<bool> {
-        let is_running = |process| program_of(process).is_ok_and(|program| is_ottla(&program));
-        Ok(!self.process.is_some_and(is_running) && !self.has_lock()?)
+        Ok(self.program().is_err() && !self.has_lock()?)
+    }
+
+    fn program(&self) -> io::Result<PathBuf> {
+        program_of(self.process().ok_or(io::ErrorKind::NotFound)?)
     }
 
     fn has_lock(&self) -> io::Result<bool> {
@@ -62,6 +98,22 @@ impl LockHolder {
     }
 }
 
+/// The calls of [`LockHolder::wake`] for this process.
+#[derive(Debug)]
+pub struct WakeUps(unix::Signal);
+
+impl WakeUps {
+    /// Receives them from now on.
+    pub fn listen() -> io::Result<Self> {
+        unix::signal(SignalKind::from_raw(WAKE.as_raw())).map(Self)
+    }
+
+    /// Waits for the next one. It can also return without one.
+    pub async fn wait(&mut self) {
+        self.0.recv().await;
+    }
+}
+
 /// Returns when [`LockHolder::ask_to_stop`] is called for a lock of this process, unless that sends a
 /// signal, as it does here.
 pub async fn stop_request(_lock: &Path) {
@@ -69,7 +121,7 @@ pub async fn stop_request(_lock: &Path) {
 }
 
 /// Returns true if the file is named `ottla`, or as this program is.
-fn is_ottla(program: &Path) -> bool {
+fn is_named_ottla(program: &Path) -> bool {
     // Linux marks a program that an upgrade has replaced.
     let name =
         |path: &Path| Some(path.file_name()?.to_str()?.trim_end_matches(" (deleted)").to_owned());

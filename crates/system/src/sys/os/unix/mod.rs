@@ -2,6 +2,7 @@
 
 pub mod children;
 pub mod descriptors;
+pub mod directory;
 pub mod files;
 pub mod foreground;
 pub mod lock_holder;

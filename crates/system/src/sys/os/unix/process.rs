@@ -4,14 +4,23 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::process::{WaitOptions, getpid, wait};
 use tokio::signal::unix::{SignalKind, signal};
 use uuid::Uuid;
 
+static IS_PROGRAM: AtomicBool = AtomicBool::new(false);
+
+/// Returns true in Ottla's own program, and false in one that uses the library.
+pub(super) fn is_program() -> bool {
+    IS_PROGRAM.load(Ordering::Relaxed)
+}
+
 /// Runs the program, after the preparations that a library must leave to its host. Only the last crate
 /// knows whether it is linked statically.
 pub fn run_program(main: fn() -> ExitCode, is_static: bool) -> ExitCode {
+    IS_PROGRAM.store(true, Ordering::Relaxed);
     if is_static {
         #[cfg(all(target_os = "linux", target_env = "gnu"))]
         super::resolver::static_glibc::avoid_modules();

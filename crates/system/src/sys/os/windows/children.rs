@@ -19,6 +19,9 @@ pub fn spawn_in_own_group(command: &mut Command) -> io::Result<Child> {
     command.creation_flags(DETACHED_PROCESS).spawn()
 }
 
+/// A process cannot list the handles that it has inherited.
+pub fn keep_descriptors_private() {}
+
 /// By default a child inherits these handles even if it is given others. Whoever reads this process's
 /// output would then wait until that child has ended. `Stdio::inherit` still works, as it makes a copy.
 #[expect(unsafe_code, reason = "no library of ours has SetHandleInformation")]

@@ -4,10 +4,12 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use tokio::net::windows::named_pipe::ServerOptions;
 
 use super::files;
+use crate::sys::clock::sleep;
 
 #[derive(Debug)]
 pub struct LockHolder {
@@ -31,6 +33,20 @@ impl LockHolder {
         }
     }
 
+    pub fn process(&self) -> Option<u32> {
+        None
+    }
+
+    /// Only a request to stop would tell.
+    pub fn is_ottla(&self) -> bool {
+        false
+    }
+
+    /// A broker wakes up by itself.
+    pub fn wake(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     pub fn ask_to_stop(&self) -> io::Result<()> {
         match File::options().write(true).open(pipe_name(&self.lock)?) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -45,6 +61,19 @@ impl LockHolder {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(true),
             holder => Ok(holder?.is_none()),
         }
+    }
+}
+
+#[derive(Debug)]
+pub struct WakeUps;
+
+impl WakeUps {
+    pub fn listen() -> io::Result<Self> {
+        Ok(Self)
+    }
+
+    pub async fn wait(&mut self) {
+        sleep(Duration::from_millis(250)).await;
     }
 }
 

@@ -1,4 +1,4 @@
-//! Whether a controller has stored the cluster's `min.insync.replicas` without being asked. `[P]`
+//! Whether a controller has stored a default of all brokers without being asked. `[P]`
 //!
 //! Such a `ConfigRecord` has an empty tagged field, in the log and in snapshots. Kafka and earlier
 //! releases ignore the field and never write it, so whatever they store counts as a user's choice.
@@ -11,16 +11,28 @@ use super::ResourceType;
 
 const TAG: u32 = 10_000;
 
-/// Returns true if the record changes the `min.insync.replicas` of all brokers.
-pub fn is_cluster_minimum(record: &ConfigRecord) -> bool {
+/// The key under which a cluster stores that its records do not expire.
+pub const RETENTION: &str = "log.retention.ms";
+
+fn is_cluster_default(record: &ConfigRecord, key: &str) -> bool {
     record.resource_type == ResourceType::Broker.code()
         && record.resource_name.is_empty()
-        && record.name == *"min.insync.replicas"
+        && record.name == *key
+}
+
+/// Returns true if the record changes the `min.insync.replicas` of all brokers.
+pub fn is_cluster_minimum(record: &ConfigRecord) -> bool {
+    is_cluster_default(record, "min.insync.replicas")
+}
+
+/// Returns true if the record changes the `log.retention.ms` of all brokers.
+pub(super) fn is_cluster_retention(record: &ConfigRecord) -> bool {
+    is_cluster_default(record, RETENTION)
 }
 
 /// Marks the record's value as one that no user has asked for.
 pub fn mark(record: &mut ConfigRecord) {
-    debug_assert!(is_cluster_minimum(record));
+    debug_assert!(is_cluster_minimum(record) || is_cluster_retention(record));
     record.unknown_tagged_fields = vec![RawTaggedField { tag: TAG, data: Bytes::new() }];
 }
 
