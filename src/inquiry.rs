@@ -7,10 +7,11 @@
 use std::fs;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use ottla_config::defaults::DEV;
 use ottla_config::{Config, Scope, keys};
+use ottla_node::full_disk;
 use ottla_system::sys::disk::{read_small_file, replace_file_unsynced};
 use ottla_system::sys::removal::Order;
 use ottla_types::{SortedMap, SortedSet};
@@ -31,7 +32,7 @@ pub struct Ready {
     pub node: Value,
     /// The address for fault injection, if that is on.
     pub control: Option<SocketAddr>,
-    /// The warnings about the settings and the seed.
+    /// The warnings about the settings, the seed and the disks.
     pub warnings: Vec<String>,
 }
 
@@ -51,7 +52,9 @@ impl Ready {
             "log": null,
         });
         let control = http.filter(|_| config.get(keys::OTTLA_FAULTS_ENABLE));
-        Self { node, control, warnings: [config.warnings(), &broker.seed_report.warnings].concat() }
+        let of_disks = full_disk::warnings(&broker.parts().log_store);
+        let warnings = [config.warnings(), &broker.seed_report.warnings, &of_disks].concat();
+        Self { node, control, warnings }
     }
 }
 
@@ -69,7 +72,8 @@ pub struct Question {
 /// What a broker that is ready answers.
 #[derive(Debug, Deserialize, Serialize)]
 pub struct Answer {
-    id: u32,
+    /// The process that has asked, if the broker could read the question.
+    id: Option<u32>,
     /// One phrase for each way in which the broker is not the wanted one.
     pub differences: Vec<String>,
     /// The broker's addresses.
@@ -86,9 +90,12 @@ impl Question {
 
     /// Returns the answer if it has come. Otherwise it makes sure that the question is there.
     pub fn poll(&self, directory: &Path) -> io::Result<Option<Answer>> {
+        // The broker removes the question after it has answered.
+        let is_open = directory.join(QUESTION_FILE).exists();
         let bytes = fs::read(directory.join(ANSWER_FILE)).unwrap_or_default();
-        let answer = serde_json::from_slice(&bytes).ok().filter(|it: &Answer| it.id == self.id);
-        if answer.is_none() {
+        let is_own = |answer: &Answer| answer.id.is_none_or(|id| id == self.id);
+        let answer = serde_json::from_slice(&bytes).ok().filter(is_own);
+        if answer.is_none() && !is_open {
             // Only its owner can read a temporary file.
             let mut file = tempfile::NamedTempFile::with_prefix_in(QUESTION_FILE, directory)?;
             file.write_all(&serde_json::to_vec(self)?)?;
@@ -137,16 +144,21 @@ impl Question {
 
 /// Paths are compared by what they name, since the two commands may have other working directories.
 fn effective_settings(config: &Config) -> SortedMap<String, (String, String)> {
+    let real = |path: &Path| path.canonicalize().as_deref().unwrap_or(path).display().to_string();
+    let exact = |name: &str, text: &str| match name.ends_with(".location") {
+        true => real(text.as_ref()),
+        false => text.to_owned(),
+    };
     let mut all = SortedMap::new();
     for key in config.table().of(Scope::Broker) {
         let found =
             config.lookup(key.name).filter(|(_, value)| **value != ottla_config::Value::Null);
         let Some((_, value)) = found else { continue };
         let shown = config.shown(key.name, &value.to_string()).to_owned();
-        all.insert(key.name.to_owned(), (value.to_config_text(), shown));
+        all.insert(key.name.to_owned(), (exact(key.name, &value.to_config_text()), shown));
     }
     for (name, text, _) in config.others() {
-        all.insert(name.to_owned(), (text.to_owned(), config.shown(name, text).to_owned()));
+        all.insert(name.to_owned(), (exact(name, text), config.shown(name, text).to_owned()));
     }
     for name in [keys::LOG_DIR.name, keys::METADATA_LOG_DIR.name, keys::OTTLA_SEED_DIR.name] {
         all.remove(name);
@@ -158,8 +170,7 @@ fn effective_settings(config: &Config) -> SortedMap<String, (String, String)> {
         all.insert(name.to_owned(), (items.join(","), items.join(",")));
     };
     let node = config.node();
-    let real = |dir: &PathBuf| dir.canonicalize().as_ref().unwrap_or(dir).display().to_string();
-    add(keys::LOG_DIRS.name, node.log_dirs.iter().map(real).collect());
+    add(keys::LOG_DIRS.name, node.log_dirs.iter().map(|dir| real(dir)).collect());
     let names = node.listeners.iter().map(|it| it.listener.clone());
     add(
         "the list of listeners that refuse other hosts",
@@ -172,10 +183,22 @@ fn effective_settings(config: &Config) -> SortedMap<String, (String, String)> {
 pub fn answer(broker: &Broker, config: &Config) -> io::Result<()> {
     let (store, directory) = (&broker.parts().log_store, &config.node().metadata_log_dir);
     let (disk, path) = (&**store.disk(), directory.join(QUESTION_FILE));
-    let Some(bytes) = read_small_file(disk, &path, MAX_QUESTION_BYTES)? else { return Ok(()) };
-    disk.delete_file(&path, Order::Derived)?;
-    let wanted: Question = serde_json::from_slice(&bytes)?;
-    let differences = wanted.differences(&Question::new(config, broker.seed_report.digest.clone()));
-    let answer = Answer { id: wanted.id, differences, ready: Ready::of(broker) };
-    replace_file_unsynced(disk, &directory.join(ANSWER_FILE), &serde_json::to_vec(&answer)?)
+    let (id, mut differences) = match read_small_file(disk, &path, MAX_QUESTION_BYTES) {
+        Ok(None) => return Ok(()),
+        Ok(Some(bytes)) => {
+            let wanted: Question = serde_json::from_slice(&bytes)?;
+            let running = Question::new(config, broker.seed_report.digest.clone());
+            (Some(wanted.id), wanted.differences(&running))
+        }
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            (None, vec!["it runs as another user".to_owned()])
+        }
+        Err(error) => return Err(error),
+    };
+    let offline = store.directories().iter().filter(|it| !it.health().is_online());
+    differences
+        .extend(offline.map(|it| format!("its log directory {} is offline", it.path().display())));
+    let answer = Answer { id, differences, ready: Ready::of(broker) };
+    replace_file_unsynced(disk, &directory.join(ANSWER_FILE), &serde_json::to_vec(&answer)?)?;
+    disk.delete_file(&path, Order::Derived)
 }

@@ -105,6 +105,7 @@ async fn serve(
     if let Some(line) = broker.overridden_addresses() {
         warn!("{line}");
     }
+    full_disk::warnings(&broker.parts().log_store).iter().for_each(|line| warn!("{line}"));
     announce(&broker);
     let lock = broker.config().node().metadata_log_dir.join(LOCK);
     let mut stop_request = pin!(lock_holder::stop_request(&lock));

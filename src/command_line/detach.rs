@@ -55,7 +55,7 @@ pub fn run(
     loop {
         let (turn, answer) = launch.wait_for_turn()?;
         if let Some(answer) = answer {
-            return launch.adopt(answer, out);
+            return launch.adopt(answer, out, err);
         }
         let (mut child, line) = launch.start(&turn)?;
         let first: Value = serde_json::from_str(&line).unwrap_or_default();
@@ -104,7 +104,7 @@ impl Launch<'_> {
             let _ = self.holder().map(|_| Question::clear(&self.directory));
             Err(CommandError::Refused(format!(
                 "The broker in {} is not ready after {PATIENCE:?}. It is still starting or stopping, \
-                 or it is suspended.",
+                 or it or another `ottla --detach` is suspended.",
                 self.directory.display()
             )))
         })
@@ -113,7 +113,9 @@ impl Launch<'_> {
     async fn take_turn(&self) -> io::Result<File> {
         RealDisk::shared().create_data_dir(&self.directory, self.config.has_private_data())?;
         let path = self.directory.join(TURN_FILE);
-        let file = File::options().write(true).create(true).truncate(false).open(path)?;
+        let file = File::options().write(true).create(true).truncate(false).open(&path);
+        // One command with sudo must not keep the directory's owner out.
+        let file = file.or_else(|error| File::open(&path).map_err(|_| error))?;
         // Without such locks on this file system, the broker's own lock still protects the data.
         while let Err(TryLockError::WouldBlock) = file.try_lock() {
             sleep(POLL).await;
@@ -150,7 +152,12 @@ impl Launch<'_> {
     }
 
     /// Accepts the running broker in place of a new one, if it is the same.
-    fn adopt(&self, answer: Answer, out: &mut dyn Write) -> Result<u8, CommandError> {
+    fn adopt(
+        &self,
+        answer: Answer,
+        out: &mut dyn Write,
+        err: &mut dyn Write,
+    ) -> Result<u8, CommandError> {
         let Answer { mut differences, ready, .. } = answer;
         if !differences.is_empty() {
             if differences.len() > SHOWN_DIFFERENCES {
@@ -167,6 +174,7 @@ impl Launch<'_> {
         if self.as_json {
             fixture::print_node(ready, &self.config.node().metadata_log_dir, None, out)?;
         } else {
+            ready.warnings.iter().try_for_each(|warning| writeln!(err, "Warning: {warning}"))?;
             writeln!(out, "Ottla {} is already running", env!("CARGO_PKG_VERSION"))?;
             self.print_addresses(&ready.node, ("Data", &self.directory), out)?;
         }
@@ -197,7 +205,7 @@ impl Launch<'_> {
         if turn.metadata()?.len() == 0 && path.exists() {
             fs::rename(&path, self.directory.join(PREVIOUS_LOG_FILE))?;
         }
-        turn.set_len(0)?;
+        let _ = turn.set_len(0);
         File::create(&path)?;
         File::options().append(true).open(path)
     }
@@ -243,10 +251,12 @@ impl Launch<'_> {
     }
 
     fn in_use(&self, error: &io::Error) -> CommandError {
-        let directory = self.directory.display();
-        CommandError::Refused(format!(
-            "{directory} is in use, and not by the same broker: {error}."
-        ))
+        let mut text =
+            format!("{} is in use, and not by the same broker: {error}.", self.directory.display());
+        if self.holder().is_some_and(|it| it.process().is_some() && it.is_ottla()) {
+            text += &format!(" To replace it, first run `{}`.", self.stop_command());
+        }
+        CommandError::Refused(text)
     }
 
     fn failed(&self, error: &io::Error) -> CommandError {

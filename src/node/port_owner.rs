@@ -15,7 +15,16 @@ pub fn describe(port: u16) -> Option<String> {
     let (id, files) = find_listener(port).filter(|(id, _)| *id != std::process::id())?;
     let mut locks = Vec::from_iter(files.iter().filter(|file| file.ends_with(LOCK)));
     locks.order_by_key(|lock| !lock.with_file_name(METADATA_LOG).exists());
-    let lock = locks.first()?;
+    let Some(lock) = locks.first() else {
+        // Such a broker would have ended by itself, unless it is suspended or of an earlier version.
+        let has_lost_lock = files.iter().any(|file| file.ends_with(format!("{LOCK} (deleted)")));
+        return (has_lost_lock && is_named_ottla(id)).then(|| {
+            format!(
+                "Port {port} belongs to Ottla's process {id}, whose data directory has been deleted. \
+                 To stop it, run `kill -9 {id}`"
+            )
+        });
+    };
     LockHolder::find(lock).ok()?.filter(|it| it.process() == Some(id) && it.is_ottla())?;
     let directory = lock.parent()?;
     let shown = command_word(&directory.to_string_lossy());
@@ -30,10 +39,16 @@ pub fn describe(port: u16) -> Option<String> {
     })
 }
 
-/// Returns the parent of a process, unless that has ended or the system does not tell.
+/// Returns the parent of a process, if that is Ottla and the system tells.
 fn parent_of(id: u32) -> Option<u32> {
     let status = process::open_proc(&format!("{id}/status")).and_then(read_to_string).ok()?;
     let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()?;
-    let program = |id: u32| std::fs::read_link(format!("/proc/{id}/exe")).ok();
-    (program(parent)? == program(id)?).then_some(parent)
+    is_named_ottla(parent).then_some(parent)
+}
+
+fn is_named_ottla(id: u32) -> bool {
+    let name = |process: &str| {
+        process::open_proc(&format!("{process}/comm")).and_then(read_to_string).ok()
+    };
+    name(&id.to_string()).is_some_and(|it| it == "ottla\n" || Some(it) == name("self"))
 }

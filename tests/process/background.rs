@@ -113,11 +113,11 @@ impl Finished {
 fn the_same_broker_is_adopted_and_a_different_one_is_named() {
     let folder = Folder::new();
     folder.write("seed/topics.txt", "a\n");
-    let flags = "--port 0 --seed seed --override ssl.key.password=first";
+    let flags = "--port 0 --seed seed --sasl-ssl a:b --override ssl.key.password=first";
     let first = folder.detach(flags);
     assert_eq!(folder.detach(flags), first);
     assert!(folder.run(&format!("--detach {flags}")).ok().contains("is already running"));
-    let elsewhere = "--detach --json --port 0 --seed . --data-dir ../ottla-data \
+    let elsewhere = "--detach --json --port 0 --seed . --sasl-ssl a:b --data-dir ../ottla-data \
                      --override ssl.key.password=first --override num.partitions=1";
     assert_eq!(Detached::of(ottla(elsewhere).current_dir(folder.path("seed"))), first);
 

@@ -71,12 +71,34 @@ fn a_reset_script_ends_with_one_working_broker() {
     }
 }
 
+/// `rm -r` does not see the partitions that a broker creates while it runs.
+#[test]
+fn the_leftovers_of_a_deletion_are_set_aside_but_a_cluster_is_not() {
+    let folder = Folder::new();
+    folder.detach("--port 0").tool("produce late", "old\n");
+    folder.run("stop").ok();
+    fs::remove_file(folder.path("ottla-data/meta.properties")).unwrap();
+    folder.run("--detach --port 0").fails(1, "no meta.properties");
+
+    fs::remove_dir_all(folder.path("ottla-data/__cluster_metadata-0")).unwrap();
+    fs::create_dir(folder.path("ottla-data/late-1")).unwrap();
+    let broker = folder.detach("--port 0");
+    broker.tool("produce late", "new\n");
+    assert_eq!(broker.tool("consume late -e", ""), "new\n");
+    let mut names =
+        fs::read_dir(folder.path("ottla-data")).unwrap().map(|it| it.unwrap().file_name());
+    assert!(names.any(|name| name.to_string_lossy().ends_with("-stray")));
+}
+
 #[test]
 fn another_log_directory_that_is_deleted_goes_offline() {
     let folder = Folder::new();
     let broker = folder.detach("--port 0 --override log.dirs=ottla-data,second");
     fs::remove_dir_all(folder.path("second")).unwrap();
     until(&|| broker.tool("log-dirs --describe", "").contains("KafkaStorageException"));
+    folder
+        .run("--detach --port 0 --override log.dirs=ottla-data,second")
+        .fails(1, "second is offline");
     broker.tool("topics create t --partitions 4", "");
     broker.tool("produce t", "a\n");
     folder.run("stop").ok();
@@ -102,4 +124,11 @@ fn the_ottla_that_has_the_port_is_named() {
     let for_web_ui = format!("--port 0 --override ottla.http.listener=127.0.0.1:{port}");
     second.run(&for_web_ui).fails_on_stdout(&message);
     second.run(&format!("run --port {port} -- true")).fails(125, &message);
+
+    owner.signal("STOP");
+    fs::remove_dir_all(&directory).unwrap();
+    let refused = second.run(&on_port(port));
+    owner.signal("KILL");
+    refused
+        .fails_on_stdout(&format!("has been deleted. To stop it, run `kill -9 {}`", owner.process));
 }

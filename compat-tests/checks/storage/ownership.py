@@ -140,6 +140,9 @@ def the_advice_for_a_full_disk_helps(binary: Path, _: argparse.Namespace) -> Non
             while True:
                 file.write(bytes(4096))
         errors = project.detach(code=1).stderr
+        os.truncate(project.folder / "other", (project.folder / "other").stat().st_size - 500_000)
+        expect(r"is almost full. The largest topics there are large", project.detach().stdout)
+        project.run("stop")
         expect(rf"No space left on device.*The disk of {re.escape(str(project.folder))}/ottla-data is full. The largest topics there are large \(3\.\d MB\)", errors)
         advice = re.search(r"delete (\S+) while the broker is stopped, start the broker, and run `ottla (.*)`", errors)
         assert advice, errors

@@ -10,8 +10,9 @@ use ottla_config::images::DEFAULT_CLUSTER_ID;
 use ottla_config::{Config, NodeConfig};
 use ottla_metadata::controller::bootstrap::{Levels, format_metadata, levels};
 use ottla_metadata::raft::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterSet};
+use ottla_storage::log::file_names::METADATA_LOG;
 use ottla_storage::log_manager::meta_properties::MetaProperties;
-use ottla_storage::log_manager::unused::check_unused;
+use ottla_storage::log_manager::unused::{check_unused, has_only_leftovers, is_log};
 use ottla_storage::log_manager::{DirectoryLocks, StoreError};
 use ottla_types::{BrokerId, DirectoryId, HostPort, uuid_text};
 use tracing::{info, warn};
@@ -143,8 +144,11 @@ impl Plan {
             }
         }
         let is_of_cluster = stored_cluster_id.is_some() || config.cluster_id().is_some();
-        let mut for_logs = new.iter().filter(|dir| node.is_broker && node.log_dirs.contains(dir));
+        // With its metadata log, the data is a cluster that only lacks `meta.properties`.
+        let has_metadata = is_log(disk, &node.metadata_log_dir.join(METADATA_LOG));
+        let for_logs = new.iter().filter(|dir| node.is_broker && node.log_dirs.contains(dir));
         for_logs
+            .filter(|dir| has_metadata || !has_only_leftovers(disk, dir))
             .try_for_each(|dir| check_unused(disk, dir, is_of_cluster))
             .map_err(StartError::Storage)?;
         let quorum = match new.contains(&node.metadata_log_dir) {
