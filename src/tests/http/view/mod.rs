@@ -75,7 +75,10 @@ fn topics_groups_brokers_and_their_settings_are_shown() {
     assert_eq!(topic["partitions"][0]["end"], 3);
     let is_retention = |one: &&Value| one["name"] == "retention.ms";
     let retention = topic["settings"].as_array().unwrap().iter().find(is_retention).unwrap();
-    assert_eq!((&retention["value"], &retention["origin"]), (&"-1".into(), &"default".into()));
+    assert_eq!(
+        (&retention["value"], &retention["origin"]),
+        (&"-1".into(), &"dynamic, all brokers".into())
+    );
     assert_eq!(data(&node, "groups?filter=group+b")["total"], 0);
     let groups = data(&node, "groups");
     assert_eq!(
