@@ -136,7 +136,8 @@ fn a_seed_is_added_to_data_that_never_had_one_and_never_replaces_it() {
 #[test]
 fn an_added_topic_is_marked_as_partly_loaded_before_it_exists() {
     let folder = Folder::new();
-    for topic in ["first", "newcomer"] {
+    for (topic, all) in [("first", "first"), ("newcomer", "first\nnewcomer")] {
+        folder.write("seed/topics.txt", all);
         folder.write(&format!("seed/records/{topic}.jsonl"), r#"{"value": 1}"#);
         folder.detach("--port 0 --seed seed");
         folder.run("stop").ok();

@@ -285,13 +285,13 @@ fn topics_alter_changes_and_removes_settings() {
     assert_eq!(described()["configs"]["retention.ms"], "5");
     let removed = tools.run("topics alter t --delete-config retention.ms -p 4", "");
     assert_eq!((removed.code, &*removed.err), (Some(0), ""));
-    assert_eq!(described()["configs"].get("retention.ms"), None);
+    assert_eq!(described()["configs"]["retention.ms"], "-1");
     assert_eq!(described()["configs"]["cleanup.policy"], "compact,delete");
     // Partitions cannot be removed, so a refused setting must keep them from being added.
     tools.run("topics alter t -c retention.ms=soon -p 5", "").fails(1, "were not changed");
     assert_eq!(described()["partition_count"], 4);
     tools.run("topics alter t -c retention.ms=7 -p 2", "").fails(1, "already has 4 partitions");
-    assert_eq!(described()["configs"].get("retention.ms"), None);
+    assert_eq!(described()["configs"]["retention.ms"], "-1");
     tools.run("topics alter t", "").fails(2, "say what to change");
     tools.run("topics alter other -c retention.ms=5", "").fails(1, "'other' does not exist");
     tools.out("topics alter other -c retention.ms=5 --if-exists");

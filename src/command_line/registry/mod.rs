@@ -76,7 +76,8 @@ async fn start(settings: Settings, typed: &[String]) -> Result<Server, Box<dyn s
     let mut urls = Vec::new();
     for (host, port, has_tls) in settings.listeners()? {
         let tls = has_tls.then(|| settings.tls()).transpose()?;
-        let listener = bind_socket(&host, port, settings.socket())?;
+        let listener =
+            bind_socket(&host, port, settings.socket()).map_err(crate::StartError::from)?;
         let address = listener.local_address();
         warnings.extend(tls.iter().flat_map(|tls| tls.warnings()));
         let needs_login = access.users.is_some() || tls.iter().any(|it| it.requires_certificate());
