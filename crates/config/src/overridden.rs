@@ -8,7 +8,7 @@ use crate::ignored::{ALTERNATIVES, of_stored};
 use crate::secrets::{HIDDEN, is_secret};
 use crate::sources::{Given, OVERRIDE};
 use crate::topic::in_millis;
-use crate::{Config, Scope, Setting, Value, keys};
+use crate::{Config, Scope, Setting, Value, advertised, keys};
 
 /// The start of the command that changes a default of all brokers.
 pub const ALTER_CLUSTER_DEFAULT: &str =
@@ -27,7 +27,8 @@ struct Stored<'a> {
 /// overrides. Each warning ends with the commands that make the given value count.
 pub fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
-    for (name, setting) in &config.given {
+    // The node compares addresses itself, since a static value also has those of the controller.
+    for (name, setting) in config.given.iter().filter(|(name, _)| **name != advertised::KEY) {
         let stored = stored_for_key(config, name, setting);
         warnings.extend(warning(config, name, &setting.text, &setting.origin, &stored));
     }
