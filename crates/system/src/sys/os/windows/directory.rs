@@ -28,6 +28,6 @@ impl Directory {
     }
 
     pub fn rename(&self, name: &Path, target: &Self, new_name: &Path) -> io::Result<()> {
-        files::rename(&self.0.join(name), &target.0.join(new_name))
+        files::rename(self.0.join(name), target.0.join(new_name))
     }
 }
