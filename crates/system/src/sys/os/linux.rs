@@ -13,8 +13,8 @@ use rustix::io::{Errno, ReadWriteFlags, pread, preadv2, retry_on_intr};
 use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 
 pub(super) use super::netlink::find_route;
-pub(super) use super::proc_sockets::find_listener;
-pub(super) use super::process_tree::{adopt_orphans, descendants, tcp_ports};
+pub(super) use super::proc_sockets::{find_listener, tcp_ports};
+pub(super) use super::process_tree::{adopt_orphans, descendants};
 
 /// Kafka's processes have a niceness of 0; background threads have a lower priority.
 const BACKGROUND_NICENESS: i32 = 10;

@@ -26,20 +26,3 @@ pub fn descendants(process: u32) -> Vec<u32> {
     }
     found.split_off(1)
 }
-
-pub fn tcp_ports(processes: &[u32]) -> Vec<u16> {
-    let descriptors = processes.iter().filter_map(|id| fs::read_dir(format!("/proc/{id}/fd")).ok());
-    let inode = |entry: fs::DirEntry| {
-        let target = fs::read_link(entry.path()).ok()?;
-        Some(target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.to_owned())
-    };
-    let inodes = Vec::from_iter(descriptors.flatten().flatten().filter_map(inode));
-    let port = |line: &str| {
-        let mut columns = line.split_whitespace();
-        let (address, inode) = (columns.nth(1)?, columns.nth(7)?);
-        let port = u16::from_str_radix(address.rsplit_once(':')?.1, 16).ok()?;
-        inodes.iter().any(|it| it == inode).then_some(port)
-    };
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(fs::read_to_string);
-    tables.iter().flatten().flat_map(|table| table.lines()).filter_map(port).collect()
-}
