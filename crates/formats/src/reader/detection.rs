@@ -61,7 +61,7 @@ impl InputFormat {
         let text = all.trim_ascii_start();
         let sniffed = &all[..all.len().min(SNIFFED_BYTES)];
         // Without any line break, all of the input is one value in either reading.
-        if sniffed.iter().any(is_binary) && (all.contains(&b'\n') || is_final && !has_ended) {
+        if is_binary(sniffed) && (all.contains(&b'\n') || is_final && !has_ended) {
             return Some(Self::Binary);
         }
         let mut ends = memchr::memchr_iter(b'\n', text);
@@ -73,7 +73,12 @@ impl InputFormat {
             return Some(Self::CsvExport);
         }
         if !is_unfinished_json(first) && !opens_xml(first) {
-            let has_documents = first.starts_with(b"{") && has_formatted_document(sniffed);
+            // A log can begin with JSON too, so only the end of the input rules that out.
+            let has_documents = match first {
+                b"{}" => has_formatted_document(sniffed),
+                [b'{', ..] => has_ended && has_formatted_document(sniffed) && is_only_json(&all),
+                _ => false,
+            };
             return Some(if has_documents { Self::Documents } else { Self::of_first_line(first) });
         }
         // A broken record can stand alone, so the next line tells whether this one goes on.
@@ -93,7 +98,7 @@ impl InputFormat {
     fn of_only_line(line: &[u8]) -> Self {
         let crs = memchr::memchr_iter(b'\r', line).count();
         let has_cr_lines = crs > 1 || crs == 1 && line.ends_with(b"\r");
-        if has_cr_lines && !line.iter().any(is_binary) {
+        if has_cr_lines && !is_binary(line) {
             return Self::CrLines;
         }
         Self::of_first_line(line)
@@ -101,7 +106,10 @@ impl InputFormat {
 
     fn of_first_line(line: &[u8]) -> Self {
         let items = line.strip_prefix(b"[").map(<[u8]>::trim_ascii_start);
-        if items.is_some_and(|it| it.starts_with(b"{")) { Self::ArrayLine } else { Self::Lines }
+        // The start of an input may end within the line.
+        let is_array = items.is_some_and(|it| it.starts_with(b"{"))
+            && (is_only_json(line) || is_unfinished_json(line));
+        if is_array { Self::ArrayLine } else { Self::Lines }
     }
 }
 
@@ -154,8 +162,13 @@ fn as_text(start: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// Text may have the control characters of terminals, and the separators of FIX and HL7, but no others.
-fn is_binary(byte: &u8) -> bool {
-    matches!(byte, 0 | 2..=6 | 8 | 14..=26)
+/// It does not begin with a backspace, as many Protobuf messages do.
+fn is_binary(start: &[u8]) -> bool {
+    start.starts_with(b"\x08") || start.iter().any(|byte| matches!(byte, 0 | 2..=6 | 14..=26))
+}
+
+fn is_only_json(text: &[u8]) -> bool {
+    serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>().all(|it| it.is_ok())
 }
 
 /// Returns true if the text is the valid start of a JSON object or array, without its end.
@@ -192,7 +205,7 @@ mod tests {
     use super::InputFormat::*;
     use super::*;
 
-    const INPUTS: [(&[u8], InputFormat); 31] = [
+    const INPUTS: [(&[u8], InputFormat); 37] = [
         (b"", Lines),
         (b"started\n{\n  \"a\": 1\n}\n\r\n", Lines),
         (b"{\"level\":1}\n{\n  at main\n", Lines),
@@ -203,6 +216,12 @@ mod tests {
         (b"8=FIX\x019=1\n\x1b[1mbold\n", Lines),
         (b"[INFO] a\n[1]\n", Lines),
         (b"[1]\n[2]\n", Lines),
+        (b"[{main}] INFO a\n", Lines),
+        (b"[{\"id\":1}] INFO a\n", Lines),
+        (b"spin |\x08/\x08-\ndone\n", Lines),
+        (b"{\"a\":1}\n{\n  \"a\": 1\n}\ndone", Lines),
+        (b"{\"a\":1}\n{\n  \"a\": 1\n}\n", Documents),
+        (b"\x08\n", Binary),
         (b"<34>Oct 11 <x>\n<a>b</a>\n", Lines),
         (b"<?xml version=\"1.0\"?><a>b</a>\n<a/>\n", Lines),
         (b"\x08\r\x10", Lines),
@@ -243,6 +262,7 @@ mod tests {
             ("\n\nsta", None),
             ("started\n{", Some(Lines)),
             ("{\"a\":1}\n", Some(Lines)),
+            ("{\"a\":1}\n{\n  \"a\": 1\n}\n", Some(Lines)),
             ("{\n", None),
             ("{\n\n  \"a\": 1,\n", Some(Documents)),
         ] {
