@@ -66,7 +66,7 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<Value,
         "check-schema" => return schemas::check(source, &parsed(form)?),
         // POST /api/register-schema name [schema] [files]: Adds a version to a subject. Pass either `schema`, the JSON that the registry accepts, or `files`, schema files whose references are registered too.
         "register-schema" => return schemas::register(source, &parsed(form)?),
-        // POST /api/resend name topic ranges [topic-id] [check]: Copies the next committed records to the topic `name`, with the current time, and returns the ranges that are left as `rest`. Write `ranges` as `PARTITION:START:END,…`. It takes the filters of `/api/count`. With `check=true`, it writes nothing and returns `choices` and `doubts`.
+        // POST /api/resend name topic ranges [topic-id] [check] [anyway]: Copies the next committed records to the topic `name`, with the current time, and returns the ranges that are left as `rest`. Write `ranges` as `PARTITION:START:END,…`. It takes the filters of `/api/count`. With `check=true`, it writes nothing and returns `choices` and `doubts`. Records with doubts need `anyway=true`.
         "resend" => return super::resend::send(source, form),
         // POST /api/delete-schema name [version] [versions]: Deletes a subject or one version. If you pass `versions`, such as `1,2`, the subject must have exactly these. Existing records can still be decoded.
         "delete-schema" => schemas::delete(source, &parsed(form)?),

@@ -42,6 +42,9 @@ struct Form {
     /// Nothing is written.
     #[serde(default)]
     check: bool,
+    /// The user wants the records written in spite of doubts.
+    #[serde(default)]
+    anyway: bool,
 }
 
 impl Observer for RowMaker<'_, '_> {
@@ -69,8 +72,8 @@ pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let settings = FetchSettings { partition_max_bytes, ..FetchSettings::default() };
     let (topic, catch_ups) = (form.topic.clone(), Default::default());
     let from = CopySource { client, topic, partitions, ranges, catch_ups, settings };
-    let write =
-        WriteOptions { uses_current_time: true, collects_refusals: true, ..Default::default() };
+    let collects_refusals = form.check || form.anyway;
+    let write = WriteOptions { uses_current_time: true, collects_refusals, ..Default::default() };
     let (write, registry) = as_user(source, write);
     let to = CopyTarget {
         client: source.client.fork(),

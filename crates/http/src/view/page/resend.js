@@ -139,6 +139,7 @@ export async function sendAllAgain(topic, selected) {
       });
       task.signal.throwIfAborted();
       shown.total = String(total);
+      shown.anyway = String(doubts.size > 0);
       return [
         element('p', {}, element('b', {}, count(total, 'record')), ` will be written to ${name}, with the same bytes and the current time. `,
           [...choices, 'The originals stay.'].join(' ')),
@@ -150,7 +151,7 @@ export async function sendAllAgain(topic, selected) {
     },
     confirm: 'Send',
     // A stop waits for the request in flight, so that the count is exact.
-    send: ({ name }, { total }, task) => withProgress(name, Number(total), task, wrote => copySteps({ ...query, name }, joined(matches.ranges), task.signal, step => {
+    send: ({ name }, { total, anyway }, task) => withProgress(name, Number(total), task, wrote => copySteps({ ...query, name, anyway }, joined(matches.ranges), task.signal, step => {
       wrote(step.count, describeRest(step.rest));
       checkStep(step);
     })),
