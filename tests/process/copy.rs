@@ -1,6 +1,8 @@
 //! `ottla copy`, within a cluster and between two.
 
 use std::collections::BTreeSet;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{TcpListener, TcpStream};
 
 use serde_json::{Value, json};
 
@@ -280,5 +282,63 @@ fn an_interrupted_copy_exits_with_1_and_says_what_it_has_written() {
         ["was interrupted", "Copied 0 records", "not confirmed 2 other records", "A second run"]
     {
         assert!(err.contains(text), "{err}");
+    }
+}
+
+#[test]
+fn binary_data_that_begins_like_a_schema_id_is_not_changed() {
+    let pair = Pair::start();
+    let Pair { staging, local, .. } = &pair;
+    local.run("schemas register other - -t protobuf", PROTOBUF).ok();
+    staging.run("schemas register people - -t avro", AVRO).ok();
+    // A windowed key has a number and a time. The last one happens to fit the schema 1.
+    let windowed =
+        |number: i64| [number.to_be_bytes(), 1_790_000_000_000_i64.to_be_bytes()].concat();
+    let keys = [windowed(20_000_000), windowed(1 << 24), b"\0\0\0\0\x01\x140123456789".to_vec()];
+    let records = keys.map(|key| json!({"key": base64(&key), "value": base64(&windowed(1 << 24))}));
+    staging.run("produce t --json --raw key,value", &json_lines(records)).ok();
+    pair.copy("staging:t t").ok();
+    let stored = |it: &Registry| it.tools.command("consume t -e -f %k%s").output().unwrap().stdout;
+    assert_eq!((stored(local).len(), stored(local)), (96, stored(staging)));
+    // Real ids are replaced, although the topic has no subject.
+    staging.run("produce u -s people", ZOE).ok();
+    pair.copy("staging:u u").ok();
+    assert_eq!(local.out("consume u -e -d"), ZOE);
+}
+
+#[test]
+fn a_dead_letter_of_another_cluster_is_placed_by_its_key() {
+    let pair = Pair::start();
+    let (staging, local) = (&pair.staging.tools, &pair.local.tools);
+    local.out("topics create t -p 6");
+    local.run("produce t -K :", &keyed(20)).ok();
+    let expected = distinct(local, "t", "%k=%p");
+    let headers = "-H __connect.errors.topic=t -H __connect.errors.partition=2";
+    staging.run(&format!("produce dead -K : {headers}"), &keyed(20)).ok();
+    pair.copy("staging:dead t").ok();
+    local.run("produce t --json", &staging.out("consume dead -e --json")).ok();
+    assert_eq!(distinct(local, "t", "%k=%p"), expected);
+    staging.out("topics create t -p 3");
+    staging.out("copy dead t");
+    assert_eq!(distinct(staging, "t", "%p"), ["2".to_owned()].into());
+}
+
+#[test]
+fn the_web_ui_resends_records_with_doubts_only_on_request() {
+    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let tools = Tools::start(&[&format!("ottla.http.listener={address}")]);
+    tools.out("topics create custom -p 3");
+    let by_number = |n: i32| json!({"key": format!("k{n}"), "value": "v", "partition": n % 3});
+    tools.run("produce custom --json", &json_lines((0..60).map(by_number))).ok();
+    tools.run("produce t -k new", "v").ok();
+    for (more, status, records) in
+        [("", "400", 60), ("&check=true", "200", 60), ("&anyway=true", "200", 61)]
+    {
+        let form = format!("name=custom&topic=t&ranges=0:0:1{more}");
+        let head = format!("Host: localhost\r\nOttla-View: 1\r\nContent-Length: {}", form.len());
+        let mut stream = TcpStream::connect(address).unwrap();
+        write!(stream, "POST /api/resend HTTP/1.1\r\n{head}\r\n\r\n{form}").unwrap();
+        let line = BufReader::new(stream).lines().next().unwrap().unwrap();
+        assert_eq!((line.split(' ').nth(1), count(&tools, "custom")), (Some(status), records));
     }
 }

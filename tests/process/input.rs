@@ -113,7 +113,7 @@ fn text_is_a_decimal_only_if_it_is_a_plain_number() {
     assert_eq!(registry.out("consume u -e --decode"), "1.50\n2.00\n23.55\n");
     let bytes = registry.run("produce u -s t-value --avro-json", "\"23.55\"");
     bytes.fails(1, "does not fit its precision");
-    registry.run("produce u --avro-json", "1").fails(2, "Avro schema");
+    registry.run("produce plain --avro-json", "1").fails(2, "Avro schema");
     let two_ids = "\0\0\0\0\x01\0\n\0\0\0\0\x07\0";
     registry.run("produce t --lines", two_ids).fails(1, "the schema id 7");
 }

@@ -1,5 +1,7 @@
 //! `ottla produce` puts a key where the topic's other producers put it, and deletes it wherever it is.
 
+use std::io::Write as _;
+use std::process::Stdio;
 use std::time::Duration;
 
 use ottla::TestBroker;
@@ -11,7 +13,7 @@ use serde_json::json;
 
 use crate::produce_refusals::{refuses, run_on};
 use crate::schemas::base64;
-use crate::tools::{Finished, Tools};
+use crate::tools::{Finished, Tools, until};
 
 /// Returns lines for `-K :` with this many different keys.
 fn keyed(count: usize) -> String {
@@ -281,4 +283,43 @@ fn a_dead_letter_returns_to_its_partition() {
         "original partitions",
     );
     assert_eq!(tools.out("consume t -e -f %p"), "2");
+}
+
+#[test]
+fn a_live_pipe_follows_the_targets_hash_from_its_first_key() {
+    let tools = Tools::start(&[]);
+    for (topic, hash) in [("java", "java"), ("same", "librdkafka"), ("t", "librdkafka")] {
+        tools.out(&format!("topics create {topic} --partitions 3"));
+        tools.run(&format!("produce {topic} -K : -X partitioner={hash}"), &keyed(30)).ok();
+    }
+    let expected = placement(&tools, "t");
+    let count = || tools.out("consume t -e").lines().count();
+    for source in ["java", "same"] {
+        let both = placement(&tools, source).into_iter().find(|it| expected.contains(it)).unwrap();
+        let key = both.split_once('=').unwrap().0;
+        let (first, before) = (tools.out(&format!("consume {source} -e --json -k {key}")), count());
+        let mut producer = tools.command("produce t --json").stdin(Stdio::piped()).spawn().unwrap();
+        let mut pipe = producer.stdin.take().unwrap();
+        pipe.write_all(first.as_bytes()).unwrap();
+        until(&|| count() > before);
+        pipe.write_all(tools.out(&format!("consume {source} -e --json")).as_bytes()).unwrap();
+        drop(pipe);
+        assert!(producer.wait().unwrap().success());
+        assert_eq!((&placement(&tools, "t"), count()), (&expected, before + 31));
+    }
+}
+
+#[test]
+fn a_key_waits_for_the_leaders_that_know_its_hash() {
+    let broker = TestBroker::builder().start().unwrap();
+    run_on(&broker, "topics create t --partitions 6", "").ok();
+    run_on(&broker, "produce t -K : -X partitioner=consistent", &keyed(20)).ok();
+    let away = |api| Rule::new(api, Effect::error("NOT_LEADER_OR_FOLLOWER"));
+    for api in ["ListOffsets", "Fetch"] {
+        broker.faults().add_rule(away(api).times(2)).unwrap();
+    }
+    says(run_on(&broker, "produce t -k a -X client.id=late", "v"), "librdkafka's hash");
+    broker.faults().add_rule(away("Fetch")).unwrap();
+    let flags = "-X client.id=late -X request.timeout.ms=1000 -X delivery.timeout.ms=2000";
+    refuses(&run_on(&broker, &format!("produce t -k a {flags}"), "v"), "cannot be read");
 }

@@ -1,5 +1,7 @@
 //! `ottla produce` finds the schema of a topic by itself, and knows whether exported schema ids are valid.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use crate::produce_keys::says;
@@ -114,6 +116,100 @@ fn a_tombstone_finds_a_key_with_an_older_schema_id() {
             &AVRO.replace("\"fields", "\"doc\":\"new\",\"fields"),
         )
         .ok();
+    registry.run("produce t -K = --key-subject t-key", r#"{"name":"Ada"}=v"#).ok();
     says(registry.run("produce t --tombstone", ZOE), "Added 1 tombstone");
     assert!(registry.out("consume t -e -f %k%S").contains("\0\0\0\0\x01\x08Zoë-1"));
+}
+
+/// Returns lines for `-K =` whose keys fit [`AVRO`].
+fn named_keys() -> String {
+    (0..12).map(|number| format!("{{\"name\":\"user-{number}\"}}=v\n")).collect()
+}
+
+fn stored_keys(registry: &Registry, topic: &str) -> BTreeSet<String> {
+    let printed = registry.out(&format!("consume {topic} -e -f %k=%p|"));
+    printed.split_terminator('|').map(str::to_owned).collect()
+}
+
+#[test]
+fn a_tombstone_leaves_the_same_bytes_of_another_type() {
+    let registry = Registry::start();
+    registry.out("topics create t -c cleanup.policy=compact");
+    registry.run("schemas register t-key - -t avro", AVRO).ok();
+    registry.run("schemas register t-Q - -t avro", CITY).ok();
+    for flags in ["", "--key-subject t-Q"] {
+        registry.run(&format!("produce t -K = {flags}"), &format!("{}=v", ZOE.trim())).ok();
+    }
+    registry.run("produce t --tombstone", ZOE).ok();
+    assert_eq!(registry.out("consume t -e -o 2 -f %k%S"), "\0\0\0\0\x01\x08Zoë-1");
+}
+
+#[test]
+fn keys_keep_the_version_that_the_topics_keys_have() {
+    let registry = Registry::start();
+    registry.out("topics create t --partitions 3");
+    registry.run("schemas register t-key - -t avro", AVRO).ok();
+    registry.run("produce t -K =", &named_keys()).ok();
+    let before = stored_keys(&registry, "t");
+    let newer = AVRO.replace("}]", r#"},{"name":"age","type":"int","default":0}]"#);
+    registry.run("schemas register t-key - -t avro", &newer).ok();
+    says(registry.run("produce t -K =", &named_keys()), "keys are encoded with the schema id 1");
+    registry
+        .run("produce t --json --allow duplicates", &registry.out("consume t -e -d --json"))
+        .ok();
+    assert_eq!(stored_keys(&registry, "t"), before);
+    says(registry.run("produce t -K =", r#"{"name":"Ada","age":3}=v"#), "subject t-key");
+}
+
+#[test]
+fn keys_that_are_encoded_anew_are_placed_by_their_new_bytes() {
+    let [source, target] = [Registry::start(), Registry::start()];
+    target.run("schemas register other - -t avro", CITY).ok();
+    for (registry, topic) in [(&source, "t"), (&target, "t"), (&target, "typed")] {
+        registry.out(&format!("topics create {topic} --partitions 3"));
+        registry.run(&format!("schemas register {topic}-key - -t avro"), AVRO).ok();
+    }
+    source.run("produce t -K =", &named_keys()).ok();
+    target.run("produce typed -K =", &named_keys()).ok();
+    target.run("produce t --json", &source.out("consume t -e -d --json")).ok();
+    assert_eq!(stored_keys(&target, "t"), stored_keys(&target, "typed"));
+}
+
+#[test]
+fn a_topic_without_a_subject_gets_the_schema_of_its_records() {
+    let registry = Registry::start();
+    registry.run("schemas register t-value - -t avro", AVRO).ok();
+    registry.run("schemas register other - -t avro", CITY).ok();
+    registry.run("produce t", ZOE).ok();
+    registry.out("copy t backup");
+    says(registry.run("produce backup", ZOE), "values are encoded with the schema id 1");
+    registry.run("produce backup --json", &registry.out("consume t -e -d --json")).ok();
+    assert_eq!(registry.out("consume backup -e"), registry.out("consume t -e").repeat(3));
+    refuses(&registry.run("produce backup", "text"), "--raw value");
+    registry.run("produce backup -s other", ZOE).ok();
+    refuses(&registry.run("produce backup", ZOE), "several schemas");
+    // These bytes only begin like the id 1.
+    registry.run("produce binary --lines --raw value", "\0\0\0\0\x01\x7f").ok();
+    assert_eq!(registry.run("produce binary", ZOE).err, "");
+}
+
+#[test]
+fn records_of_another_type_are_not_copied_within_one_registry() {
+    let registry = Registry::start();
+    for (topic, format, schema) in [
+        ("t", "avro", AVRO),
+        ("messages", "protobuf", PROTOBUF),
+        ("cities", "avro", CITY),
+        ("newer", "avro", &AVRO.replace("\"fields", "\"doc\":\"new\",\"fields")),
+    ] {
+        registry.run(&format!("schemas register {topic}-value - -t {format}"), schema).ok();
+    }
+    registry.run("produce t", ZOE).ok();
+    let export = registry.out("consume t -e --json");
+    for topic in ["messages", "cities"] {
+        registry.run(&format!("copy t {topic}"), "").fails(1, "--raw value");
+        refuses(&registry.run(&format!("produce {topic} --json"), &export), "--raw value");
+    }
+    registry.out("copy t newer");
+    registry.out("copy t cities --raw value");
 }

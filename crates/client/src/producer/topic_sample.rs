@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResponse;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_protocol::messages::fetch_response::FetchResponse;
@@ -20,8 +21,8 @@ use crate::{ClientError, check};
 
 /// The sample has at most this many offsets of each partition.
 const OFFSETS: i64 = 100;
-/// A leader that stands still for this long is left out.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// This much time passes before a sample is taken again.
+const PAUSE: Duration = Duration::from_millis(200);
 /// This is the newest version of Fetch that identifies topics by name.
 const FETCH: i16 = 12;
 
@@ -37,12 +38,28 @@ pub struct SampleSize {
 }
 
 /// What a sample lacks.
-#[derive(Clone, Copy)]
+#[derive(Default)]
 pub struct SampleGaps {
     /// A partition could not be read, for example for lack of permission.
     pub is_unreadable: bool,
     /// The sample's size has left out recent records.
     pub is_cut: bool,
+    /// A partition could not be read for this reason, which may pass.
+    pub outage: Option<ClientError>,
+}
+
+impl SampleGaps {
+    fn add(&mut self, error: ClientError) {
+        self.is_unreadable = true;
+        // A leader may not know a topic that was just created.
+        let is_late = matches!(
+            error.code(),
+            Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::RequestTimedOut)
+        );
+        if is_late || error.may_pass() || matches!(error, ClientError::TimedOut(_)) {
+            self.outage = Some(error);
+        }
+    }
 }
 
 impl<T> Producer<T> {
@@ -63,30 +80,45 @@ impl<T> Producer<T> {
         Ok(configs)
     }
 
-    /// Passes recent records and their partitions to `take`.
+    /// Asks for the topic's leaders again, and waits a moment, before another sample is taken.
+    pub fn await_leaders(&mut self) -> Result<(), ClientError> {
+        self.session.refresh_metadata();
+        let end = self.session.now() + PAUSE;
+        while self.session.now() < end {
+            self.advance(end.saturating_sub(self.session.now()), false)?;
+        }
+        Ok(())
+    }
+
+    /// Passes recent records and their partitions to `take`. Each leader has `request.timeout.ms`.
     pub fn recent_records(
         &mut self,
         size: SampleSize,
         take: &mut dyn FnMut(&Record<'_>, i32),
     ) -> Result<SampleGaps, ClientError> {
         let mut starts = SortedMap::new();
-        let (mut count, mut answered) = (0, 0);
-        let mut is_cut = false;
-        for (leader, mut partitions) in self.recent_offsets(size, &mut answered)? {
-            is_cut |= partitions.len() > size.partitions;
+        let (mut count, mut gaps) = (0, SampleGaps::default());
+        let timeout = self.settings().request_timeout;
+        for (leader, mut partitions) in self.recent_offsets(size, &mut gaps)? {
+            gaps.is_cut |= partitions.len() > size.partitions;
             partitions.truncate(size.partitions);
             starts.extend(partitions.iter().map(|it| (it.partition, it.fetch_offset)));
             let topic =
                 FetchTopic { topic: (*self.topic).into(), partitions, ..Default::default() };
             let request =
                 FetchRequest { max_bytes: size.bytes, topics: vec![topic], ..Default::default() };
-            let call = Call::new(Key::Sample(count), FETCH, TIMEOUT);
+            let call = Call::new(Key::Sample(count), FETCH, timeout);
             self.session.send(self.session.nearest_lane(leader), leader, call, move |_| request);
             count += 1;
         }
-        let replies = self.await_sample(count)?.into_iter();
-        let responses = replies.filter_map(|reply| decode::<FetchResponse>(reply).ok());
-        for data in responses.flat_map(|it| it.responses).flat_map(|it| it.partitions) {
+        let mut responses = Vec::new();
+        for reply in self.await_sample(count)? {
+            match decode::<FetchResponse>(reply) {
+                Ok(response) => responses.push(response),
+                Err(error) => gaps.add(error),
+            }
+        }
+        for data in responses.into_iter().flat_map(|it| it.responses).flat_map(|it| it.partitions) {
             let partition = data.partition_index;
             let Some(start) = starts.remove(&partition) else { continue };
             let name = TopicPartition::new(&*self.topic, partition);
@@ -94,42 +126,45 @@ impl<T> Producer<T> {
             let fetched = check(data.error_code, None)
                 .and_then(|()| Fetched::new(name, Position::at(start), data));
             let read = fetched.and_then(|fetched| {
-                is_cut |= fetched.as_ref().is_none_or(|it| it.end.offset < end);
+                gaps.is_cut |= fetched.as_ref().is_none_or(|it| it.end.offset < end);
                 let Some(mut fetched) = fetched else { return Ok(()) };
                 fetched.read(|record, _| {
                     take(record, partition);
                     Ok(true)
                 })
             });
-            answered -= i32::from(read.is_err());
+            if let Err(error) = read {
+                gaps.add(error);
+            }
         }
-        let is_unreadable = !starts.is_empty() || answered < self.partition_count();
-        Ok(SampleGaps { is_unreadable, is_cut })
+        gaps.is_unreadable |= !starts.is_empty();
+        Ok(gaps)
     }
 
-    /// Returns where to fetch, for each leader whose partitions have records. `answered` counts the
-    /// partitions whose offsets are known.
+    /// Returns where to fetch, for each leader whose partitions have records.
     fn recent_offsets(
         &mut self,
         size: SampleSize,
-        answered: &mut i32,
+        gaps: &mut SampleGaps,
     ) -> Result<Vec<(i32, Vec<FetchPartition>)>, ClientError> {
         let mut by_leader = SortedMap::<i32, Vec<TopicPartition>>::new();
         for partition in 0..self.partition_count() {
             if let Some(leader) = self.session.metadata.leader(&self.topic, partition) {
                 let name = TopicPartition::new(&*self.topic, partition);
                 by_leader.entry(leader.id).or_default().push(name);
+            } else {
+                gaps.add(ErrorCode::LeaderNotAvailable.into());
             }
         }
         let (all_lookups, mut count) = (LOG_LOOKUPS, 0);
-        let lookups = &all_lookups[..2];
+        let (lookups, timeout) = (&all_lookups[..2], self.settings().request_timeout);
         for (&leader, names) in &by_leader {
             if self.early_connections.insert(leader) {
-                self.session.connect_to_leader(leader, TIMEOUT);
+                self.session.connect_to_leader(leader, timeout);
             }
             for lookup in lookups {
                 let request = lookup.request(names);
-                let call = Call::new(Key::Sample(count), i16::MAX, TIMEOUT);
+                let call = Call::new(Key::Sample(count), i16::MAX, timeout);
                 self.session
                     .send(self.session.nearest_lane(leader), leader, call, move |_| request);
                 count += 1;
@@ -139,11 +174,13 @@ impl<T> Producer<T> {
         let mut wanted = Vec::new();
         for led in by_leader {
             let (leader, own) = (led.0, replies.by_ref().take(lookups.len()).collect());
-            let Ok(found) = read_lookups(&[led], lookups.len(), own) else { continue };
+            let asked = led.1.len();
+            let found = read_lookups(&[led], lookups.len(), own);
+            let Ok(found) = found.map_err(|error| gaps.add(error)) else { continue };
+            gaps.is_unreadable |= found.len() < asked;
             let mut partitions = Vec::new();
             for (name, log) in as_log_offsets(found) {
-                *answered += i32::from(log.is_ok());
-                if let Ok(log) = log
+                if let Ok(log) = log.map_err(|error| gaps.add(error))
                     && log.start < log.end
                 {
                     partitions.push(FetchPartition {

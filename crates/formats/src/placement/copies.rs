@@ -59,7 +59,9 @@ pub fn place_copies(
     let may_keep = source.may_keep && keys.least_count() <= count;
     let is_same_size = source.count_with(fit) == count;
     if let Some(hash) = target_hash {
-        let agrees = keys.all_fit(hash, count) || is_same_size && source_hash == Some(hash);
+        // The first keys of a stream can fit by chance.
+        let agrees = source.is_whole && keys.all_fit(hash, count)
+            || is_same_size && source_hash == Some(hash);
         let keeps = may_keep && source.is_export && agrees;
         return Ok(if keeps { CopyPlacement::Keep } else { CopyPlacement::Hashed(hash) });
     }

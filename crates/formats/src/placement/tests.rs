@@ -151,3 +151,17 @@ fn a_copy_keeps_its_partitions_unless_that_would_split_keys() {
         assert_eq!(place_copies(source, target_hash, count), expected, "{target_hash:?} {count}");
     }
 }
+
+#[test]
+fn the_first_keys_of_a_stream_do_not_outvote_the_targets_hash() {
+    let keys = &placed(&[(Crc32, 3, 0..1)]);
+    let source = CopySource {
+        keys,
+        is_whole: false,
+        count: Some(3),
+        hash: None,
+        may_keep: true,
+        is_export: true,
+    };
+    assert_eq!(place_copies(source, Some(Crc32), 3), Ok(CopyPlacement::Hashed(Crc32)));
+}

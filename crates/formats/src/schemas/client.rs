@@ -251,6 +251,43 @@ impl<'t> RegistryClient<'t> {
         }
     }
 
+    /// Returns the schema with this id, or `None` if the registry has none.
+    pub fn schema(&self, subject: &str, id: SchemaId) -> Result<Option<Schema>, RegistryError> {
+        match self.by_id(id, Some(subject)) {
+            Err(RegistryError::Refused { status: NOT_FOUND, .. }) => Ok(None),
+            found => Ok(Some(self.load(&found?)?.0)),
+        }
+    }
+
+    /// Returns true if the registry confirms that this id is or was a version of the subject.
+    pub fn is_version(&self, subject: &str, id: SchemaId) -> bool {
+        let all = self.subjects_with(id, Some(subject));
+        all.is_ok_and(|all| all.iter().any(|it| it == subject))
+    }
+
+    /// Returns true if this payload has the same type with both ids. A JSON Schema does not name its type,
+    /// so the two must then be versions of one subject.
+    pub fn is_same_type(
+        &self,
+        subject: &str,
+        [own_id, other_id]: [SchemaId; 2],
+        payload: &[u8],
+    ) -> Result<bool, RegistryError> {
+        let (Some(own), Some(other)) =
+            (self.schema(subject, own_id)?, self.schema(subject, other_id)?)
+        else {
+            return Ok(false);
+        };
+        if own.format() != other.format() {
+            return Ok(false);
+        }
+        if let Some(name) = own.type_of(payload).filter(|_| own.format() != Format::Json) {
+            return Ok(other.type_of(payload) == Some(name));
+        }
+        let subjects = self.subjects_with(own_id, Some(subject))?;
+        Ok(self.subjects_with(other_id, Some(subject))?.iter().any(|it| subjects.contains(it)))
+    }
+
     /// Returns the schema's id.
     pub fn register(
         &self,

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use ottla_client::partitioner::KeyHash;
 use ottla_client::producer::NewRecord;
+use ottla_schemas::Schema;
 use ottla_schemas::limits::MAX_DEPTH;
 use ottla_types::{SortedMap, SortedSet};
 use serde::Deserialize as _;
@@ -93,6 +94,22 @@ impl Copier {
     /// Returns true if the source has this id, and its schema reads the payload.
     pub fn source_reads(&self, origin: &str, part: Part, id: SchemaId, payload: &[u8]) -> bool {
         self.source.can_read(&format!("{origin}-{}", part.name()), id, payload) == Some(true)
+    }
+
+    /// Returns the source's schema with this id if the topic's own subject lacks it, so that binary data may
+    /// only begin like the id.
+    pub fn doubtful_schema(
+        &self,
+        origin: &str,
+        part: Part,
+        id: SchemaId,
+    ) -> Result<Option<Schema>> {
+        let usual = part.subject(origin);
+        match self.source.schema(&usual, id) {
+            Err(error) if error.is_outage() => Err(error),
+            // A schema that cannot be parsed here can still be copied.
+            found => Ok(found.ok().flatten().filter(|_| !self.source.is_version(&usual, id))),
+        }
     }
 
     /// Returns true if the target has a schema with this id.

@@ -134,20 +134,34 @@ impl Encoder {
         is_string: bool,
     ) -> Result<Vec<String>, String> {
         let Some(bytes) = self.part.of(record) else { return Ok(Vec::new()) };
-        let text = self.text(bytes)?;
+        let encoded = self.encode_either(self.text(bytes)?, type_name, is_string);
+        self.store(encoded, record, buffer)
+    }
+
+    /// Returns true if [`Self::encode_text`] takes this text.
+    pub fn fits(&self, text: &[u8], type_name: Option<&str>) -> bool {
+        self.text(text).is_ok_and(|text| self.encode_either(text, type_name, false).is_ok())
+            || !self.fitting_types(text, None).is_empty()
+    }
+
+    fn encode_either(
+        &self,
+        text: &str,
+        type_name: Option<&str>,
+        is_string: bool,
+    ) -> Result<Encoded, SchemaError> {
         let as_json = || self.encode_json(text, type_name);
         let as_string = || self.encode_json(&serde_json::Value::from(text).to_string(), type_name);
         let looks_like_json = text.trim_start().starts_with(['{', '[', '"']);
         // Many JSON Schemas describe only objects, but would let any string pass.
         let may_be_string = self.part == Part::Key || self.format() == Format::Avro;
-        let encoded = match is_string {
+        match is_string {
             true => {
                 as_string().or_else(|error| if looks_like_json { as_json() } else { Err(error) })
             }
             false if looks_like_json || !may_be_string => as_json(),
             false => as_json().or_else(|error| as_string().map_err(|_| error)),
-        };
-        self.store(encoded, record, buffer)
+        }
     }
 
     fn text<'t>(&self, bytes: &'t [u8]) -> Result<&'t str, String> {

@@ -146,7 +146,8 @@ impl<'p> CopyPlan<'p> {
         if target.client.is_read_only() && !options.is_dry_run {
             return Err(CopyError::Target(ClientError::ReadOnly("writing records")));
         }
-        if topics::is_same(&mut source, &mut target)? {
+        let shares_cluster = topics::share_cluster(&mut source, &mut target)?;
+        if shares_cluster && source.topic == target.topic {
             if !options.allows_same_topic {
                 return Err(CopyError::SameTopic);
             }
@@ -155,7 +156,12 @@ impl<'p> CopyPlan<'p> {
         }
         let configs = SourceConfigs::read(&mut source)?;
         let placed = SourceTopic::read(&source.client, &source.topic, source.partitions);
-        let placed = placed.map_err(CopyError::of_source)?;
+        let shares_registry = options.registries.is_none();
+        let placed = SourceTopic {
+            shares_cluster,
+            shares_registry,
+            ..placed.map_err(CopyError::of_source)?
+        };
 
         // A new topic keeps the partitions, so the order between them does not matter.
         let (mut reader, mut start, mut is_whole) =

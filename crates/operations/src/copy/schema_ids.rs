@@ -1,10 +1,12 @@
 //! Gives the records of a copy the ids that their schemas have in the target's registry.
 //!
 //! Any bytes that begin with a zero look like a schema id. So the start of the copy decides whether its keys
-//! and its values have schemas at all, and the source's registry decides about each id.
+//! and its values have schemas at all, and the source's registry decides about each id. An id that the
+//! topic's own subject lacks counts only once its schema has read a record.
 
 use ottla_client::producer::NewRecord;
 use ottla_formats::schemas::{Copier, Part, SchemaId};
+use ottla_schemas::Schema;
 use ottla_types::SortedMap;
 
 use super::buffer::RecordBuffer;
@@ -34,6 +36,8 @@ pub(super) struct SchemaIds {
     parts: Vec<Part>,
     /// These ids of the source have those in the target, or stand for no schema.
     known: SortedMap<(Part, SchemaId), Option<SchemaId>>,
+    /// These ids were looked up. One has its schema while it is in doubt, because no record has fitted that.
+    doubtful: SortedMap<(Part, SchemaId), Option<Schema>>,
     /// Some keys of the start get other bytes.
     pub keys_change: bool,
     pub unknown_count: u64,
@@ -51,9 +55,19 @@ impl SchemaIds {
         let parts = Part::BOTH.into_iter().filter(|part| !raw.contains(part));
         let parts =
             parts.filter(|part| may_have_schemas(&registries, topic, *part, start)).collect();
-        let (topic, known) = (topic.to_owned(), SortedMap::new());
-        let mut ids =
-            Self { registries, topic, parts, known, keys_change: false, unknown_count: 0 };
+        let (topic, known, doubtful) = (topic.to_owned(), SortedMap::new(), SortedMap::new());
+        let mut ids = Self {
+            registries,
+            topic,
+            parts,
+            known,
+            doubtful,
+            keys_change: false,
+            unknown_count: 0,
+        };
+        if ids.parts.contains(&Part::Key) && ids.has_binary_keys(start)? {
+            ids.parts.retain(|part| *part != Part::Key);
+        }
         ids.keys_change = ids.rewrite_all(start)?;
         Ok(ids)
     }
@@ -68,6 +82,36 @@ impl SchemaIds {
     /// Returns how many versions were registered, or would be in a dry run.
     pub fn registered(&self) -> usize {
         self.registries.copier.added_count()
+    }
+
+    /// Returns true if most keys only begin like an id, so that the others fit their schemas by chance.
+    fn has_binary_keys(&mut self, start: &RecordBuffer) -> Result<bool> {
+        let (mut fitting, mut others) = (0, 0);
+        for copied in start.iter() {
+            match self.fits(Part::Key, &copied.record)? {
+                Some(true) => fitting += 1,
+                Some(false) => others += 1,
+                None => {}
+            }
+        }
+        Ok(others > fitting)
+    }
+
+    /// Returns whether this part fits the schema of its id, or `None` if that id is not in doubt.
+    fn fits(&mut self, part: Part, record: &NewRecord<'_>) -> Result<Option<bool>> {
+        let found = part.split(record).filter(|_| part.id_header(record).is_none());
+        let Some((id, payload)) = found else { return Ok(None) };
+        let reads = |it: &Schema| it.check_message(&payload).is_ok() && it.decode(&payload).is_ok();
+        if let Some(schema) = self.doubtful.get(&(part, id)) {
+            return Ok(schema.as_ref().map(reads));
+        }
+        let schema = self.registries.copier.doubtful_schema(&self.topic, part, id);
+        let schema = schema.map_err(|error| CopyError::Registry(part, error))?;
+        let fits = schema.as_ref().map(reads);
+        if self.doubtful.len() < MAX_KNOWN_IDS {
+            self.doubtful.insert((part, id), schema);
+        }
+        Ok(fits)
     }
 
     /// Returns true if any key gets other bytes.
@@ -93,6 +137,11 @@ impl SchemaIds {
             let Some((id, _)) = part.split(record).filter(|_| self.parts.contains(&part)) else {
                 continue;
             };
+            match self.fits(part, record)? {
+                Some(false) => continue,
+                Some(true) => _ = self.doubtful.insert((part, id), None),
+                None => {}
+            }
             match self.new_id(part, id)? {
                 Some(new_id) if new_id == id => {}
                 Some(new_id) => part.replace_id(record, new_id, buffer),

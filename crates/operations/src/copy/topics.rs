@@ -37,9 +37,10 @@ pub fn committed_part(
     Ok(parts)
 }
 
-/// Returns true if both ends are one topic, by whatever addresses they are reached.
-pub(super) fn is_same(source: &mut CopySource, target: &mut CopyTarget<'_>) -> Result<bool> {
-    if source.topic != target.topic || !target.exists {
+/// Returns true if the target exists in the source's cluster, by whatever addresses they are reached. Two
+/// clusters can have the same id, so it also compares that of the source topic.
+pub(super) fn share_cluster(source: &mut CopySource, target: &mut CopyTarget<'_>) -> Result<bool> {
+    if !target.exists {
         return Ok(false);
     }
     let identify = |client: &mut Client| {

@@ -2,7 +2,7 @@
 //!
 //! | the topic's subject | its recent records | typed JSON is |
 //! |---|---|---|
-//! | is missing | any | written as it is |
+//! | is missing | any | left to [`super::recent_schemas`] |
 //! | exists | none, or all with schema ids | encoded |
 //! | exists | all plain | written as it is |
 //! | exists | mixed, or unreadable | refused |
@@ -18,6 +18,7 @@ use ottla_schemas::{Format, Notation, Schema};
 use ottla_types::SortedSet;
 
 use super::outcome::Findings;
+use super::recent_schemas::RecentSchema;
 use super::{Buffers, Choice, InputRecord, Problem, Result, WritePlan};
 
 /// What the registry has for the topic.
@@ -30,11 +31,15 @@ pub(super) struct Subjects<'p> {
     exist: [Option<bool>; 2],
     /// These are made on demand, because stored bytes need none.
     encoders: [Option<Encoder>; 2],
-    types: TypeEncoders,
+    pub types: TypeEncoders,
+    /// These are the schemas that the topic's recent keys and values have, once they were looked up.
+    pub recent: [Option<Vec<RecentSchema>>; 2],
     /// These are the types that records without a name for theirs have fitted so far.
     seen_types: [Vec<String>; 2],
     /// These ids, with the hashes that came with them, need no further check.
     pub known_ids: SortedSet<(Part, SchemaId, Option<String>)>,
+    /// These ids have been compared with the topic's subject.
+    pub compared_ids: SortedSet<(Part, SchemaId)>,
 }
 
 impl<'p> Subjects<'p> {
@@ -46,11 +51,13 @@ impl<'p> Subjects<'p> {
             encoders: [None, None],
             types: TypeEncoders::new(notation),
             seen_types: Default::default(),
+            recent: [None, None],
             known_ids: SortedSet::new(),
+            compared_ids: SortedSet::new(),
         }
     }
 
-    fn fail(&mut self, error: RegistryError) {
+    pub fn fail(&mut self, error: RegistryError) {
         self.registry.take_if(|_| error.is_outage());
         self.failure = Some(error).filter(|it| !it.is_missing());
     }
@@ -73,8 +80,10 @@ impl WritePlan<'_> {
     pub fn encodes<T>(&mut self, producer: &mut Producer<T>, part: Part) -> bool {
         self.options.encoders.iter().any(|it| it.part() == part)
             || !self.options.raw.contains(&part)
-                && self.subjects.has(&self.topic.name, part)
-                && !self.is_plain(producer, part).unwrap_or(false)
+                && match self.subjects.has(&self.topic.name, part) {
+                    true => !self.is_plain(producer, part).unwrap_or(false),
+                    false => self.recent_schemas(producer, part).is_ok_and(|it| !it.is_empty()),
+                }
     }
 
     /// Fails if the records of an Avro container with this schema would change.
@@ -86,11 +95,12 @@ impl WritePlan<'_> {
         let named = self.options.encoders.iter().position(|it| it.part() == Part::Value);
         let encoder = match named {
             Some(index) => Some(&self.options.encoders[index]),
-            None if self.encodes(producer, Part::Value) => {
+            None if !self.encodes(producer, Part::Value) => None,
+            None if self.subjects.has(&self.topic.name, Part::Value) => {
                 self.load_encoder(Part::Value)?;
                 self.subjects.encoders[Part::Value as usize].as_ref()
             }
-            None => None,
+            None => self.recent_schemas(producer, Part::Value)?.last().map(|it| &it.encoder),
         };
         encoder.map_or(Ok(()), |it| {
             it.check_container(writer).map_err(|it| Problem::Invalid.error(it))
@@ -100,7 +110,7 @@ impl WritePlan<'_> {
     /// Returns true if the topic has records, and this part of each recent one has no schema id.
     pub(super) fn is_plain<T>(&mut self, producer: &mut Producer<T>, part: Part) -> Result<bool> {
         let recent = self.topic.recent(producer)?;
-        Ok(recent.has_plain[part as usize] && !recent.has_ids[part as usize])
+        Ok(recent.has_plain[part as usize] && !recent.has_ids(part))
     }
 
     /// A user who may not see subjects can still write, but an outage must not turn the schemas off.
@@ -185,7 +195,12 @@ impl WritePlan<'_> {
             return Ok(());
         }
         let own_type = input.parts[index].type_name;
-        let subject = match named {
+        let text = part.of(record).unwrap_or_default();
+        let recent = match named {
+            Some(_) => None,
+            None => self.choose_recent_schema(producer, part, own_type, text)?,
+        };
+        let subject = match named.or(recent) {
             Some(_) => None,
             None => match self.choose_subject(producer, part, own_type)? {
                 None => return Ok(()),
@@ -193,14 +208,16 @@ impl WritePlan<'_> {
             },
         };
         let type_name = own_type.or(self.options.types[index].as_deref());
-        let Subjects { encoders, types, seen_types, .. } = &mut self.subjects;
-        let encoder = match (named, type_name) {
-            (Some(named), _) => Some(&self.options.encoders[named]),
-            (None, Some(name)) => types.found(part, name),
-            (None, None) => encoders[index].as_ref(),
+        let Subjects { encoders, types, seen_types, recent: schemas, .. } = &mut self.subjects;
+        let encoder = match (named, recent, type_name) {
+            (Some(named), ..) => Some(&self.options.encoders[named]),
+            (_, Some(recent), _) => schemas[index].as_ref().map(|all| &all[recent].encoder),
+            (.., Some(name)) => types.found(part, name),
+            (.., None) => encoders[index].as_ref(),
         };
         let Some(encoder) = encoder else { return Ok(()) };
-        let text = part.of(record).unwrap_or_default();
+        // The source may have had another id in this key, and so another hash.
+        self.copies.keys_change |= part == Part::Key && input.is_copy;
         // A JSON Schema is checked on a tree, which is not built for a record that cannot be sent.
         if encoder.format() == Format::Json
             && stays_too_large(text, producer.settings().max_request_size)
@@ -217,6 +234,7 @@ impl WritePlan<'_> {
                     Some(subject) => {
                         Problem::Misfit(part).error(format!("{reason} (subject {subject})"))
                     }
+                    None if recent.is_some() => Problem::Misfit(part).error(reason),
                     None => Problem::Invalid.error(reason),
                 },
             )?;

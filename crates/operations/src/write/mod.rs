@@ -15,6 +15,7 @@ mod encoding;
 mod input;
 mod outcome;
 mod partitions;
+mod recent_schemas;
 mod schema_ids;
 mod source;
 mod tombstones;

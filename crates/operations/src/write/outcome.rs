@@ -5,7 +5,7 @@ use std::fmt;
 use ottla_client::ClientError;
 use ottla_client::partitioner::KeyHash;
 use ottla_formats::key_type::KeyType;
-use ottla_formats::schemas::Part;
+use ottla_formats::schemas::{Part, SchemaId};
 
 /// A plan reports at most this many choices, and collects at most this many refusals.
 const MAX_FINDINGS: usize = 20;
@@ -27,6 +27,8 @@ pub enum Choice {
     NumericKeys(KeyType),
     /// A part is encoded with this subject.
     Encoded(Part, String),
+    /// A part is encoded with the schema that has this id, like that of the topic's recent records.
+    RecentSchema(Part, SchemaId),
     /// A part stays plain, like that of the topic's recent records, although it has this subject.
     Plain(Part, String),
     /// A decoded part stays JSON, because the registry has no schema of its type.
@@ -71,6 +73,10 @@ impl fmt::Display for Choice {
             Self::Encoded(part, subject) => {
                 format!("The {}s are encoded with the subject {subject}.", part.name())
             }
+            Self::RecentSchema(part, id) => format!(
+                "The {}s are encoded with the schema id {id}, like the topic's recent ones.",
+                part.name()
+            ),
             Self::Plain(part, subject) => format!(
                 "The {}s stay plain, like the topic's recent ones, although the subject {subject} exists.",
                 part.name()
@@ -130,6 +136,12 @@ pub enum Problem {
     SplitKeys,
     /// It is unknown whether this part is to be encoded, or it lacks the topic's schema.
     MixedSchemas(Part),
+    /// The topic has no subject for this part, and its recent records do not agree on a schema.
+    UnknownSchema(Part),
+    /// This part has a schema of another type than the topic's subject.
+    OtherSchema(Part),
+    /// A leader has not shown its recent keys in time. It cannot be accepted.
+    UnreadKeys,
     /// This part has a schema id that may mean something else here.
     ForeignId(Part),
     /// The registry cannot say whether the topic has a schema.

@@ -35,7 +35,7 @@ enum Destination {
 }
 
 impl WritePlan<'_> {
-    fn destination<T>(&self, producer: &Producer<T>, input: &InputRecord<'_>) -> Destination {
+    fn destination<T>(&mut self, producer: &Producer<T>, input: &InputRecord<'_>) -> Destination {
         let own = match (self.options.partition, input.partition) {
             (Some(partition), _) => return Destination::Chosen(partition),
             (None, Some(own)) => own,
@@ -50,15 +50,20 @@ impl WritePlan<'_> {
         }
     }
 
-    /// Returns the partition that a dead letter has left, if that was one of this topic.
-    pub(super) fn original_partition<T>(
-        &self,
+    /// Returns the partition that a dead letter has left, if that was one of this topic. A topic with the
+    /// same name in another cluster is another topic.
+    fn original_partition<T>(
+        &mut self,
         producer: &Producer<T>,
         input: &InputRecord<'_>,
     ) -> Option<i32> {
         let mut all = origins(&input.record.headers).into_iter();
         let origin = all.find(|it| it.topic == self.topic.name && !self.topic.is_new)?;
-        origin.partition.filter(|it| *it < producer.partition_count())
+        let shares_cluster = match &self.options.source {
+            Some(source) => source.shares_cluster,
+            None => self.own_source_count(producer.client()).is_some(),
+        };
+        origin.partition.filter(|it| shares_cluster && *it < producer.partition_count())
     }
 
     pub(super) fn check_partition<T>(
@@ -119,7 +124,7 @@ impl WritePlan<'_> {
             (Some(key), _)
                 if self.asks_topic(producer) && !self.options.survey.keys.has_split_key =>
             {
-                let keys = &self.topic.recent(producer)?.keys;
+                let keys = &self.topic.recent_keys(producer)?.keys;
                 match keys.partition(key, count, KeyHash::Murmur2) {
                     (recent, KeyRule::RecentRecord) if recent != own && !keys.has_split_key() => {
                         self.findings.choose(Choice::RecentPartition);
@@ -139,7 +144,7 @@ impl WritePlan<'_> {
         key: Option<&[u8]>,
     ) -> Result<bool> {
         let Some(key) = key.filter(|_| self.asks_topic(producer)) else { return Ok(false) };
-        let keys = &self.topic.recent(producer)?.keys;
+        let keys = &self.topic.recent_keys(producer)?.keys;
         Ok(keys.is_custom() && keys.is_new(key))
     }
 
@@ -162,7 +167,7 @@ impl WritePlan<'_> {
             return Ok(Some(0));
         }
         let count = self.topic.count(producer);
-        let recent = self.topic.recent(producer)?;
+        let recent = self.topic.recent_keys(producer)?;
         let (partition, rule) = recent.keys.partition(key, count, fallback);
         match rule {
             KeyRule::TopicHash(hash) if hash != fallback => {
@@ -171,7 +176,7 @@ impl WritePlan<'_> {
             KeyRule::RecentRecord if partition != fallback.partition(key, count) => {
                 self.findings.choose(Choice::RecentPartition);
             }
-            KeyRule::Fallback(KeyHash::Murmur2) if recent.is_unknown() => {
+            KeyRule::Fallback(KeyHash::Murmur2) if recent.is_partial => {
                 self.findings.choose(Choice::UnreadKeys);
             }
             KeyRule::Guess(_) => self.refuse_new_key()?,
@@ -209,10 +214,12 @@ impl WritePlan<'_> {
         if !has_copies || self.options.partition.is_some() {
             return Ok(());
         }
-        let placement = self.choose_placement(producer)?;
-        let has_keys = self.options.survey.keys.len() > 0;
+        let target_hash = self.target_hash(producer)?;
+        let placement = self.choose_placement(producer, target_hash)?;
+        // The target's hash is right whatever the input has begun with, so keys may turn to it at any time.
         let earlier = self.copies.placement.filter(|_| self.copies.known_keys > 0);
-        if earlier.is_some_and(|it| it != placement) {
+        let earlier = earlier.filter(|it| target_hash.is_none() || *it != CopyPlacement::Keep);
+        if target_hash.is_none() && earlier.is_some_and(|it| it != placement) {
             self.findings.refuse(Problem::SplitKeys, || {
                 "the keys are placed in another way than the start of the input has suggested"
                     .into()
@@ -220,11 +227,12 @@ impl WritePlan<'_> {
         }
         self.copies.placement = earlier.or(Some(placement));
         self.copies.known_keys = self.options.survey.keys.len();
-        let asks_topic = self.asks_topic(producer) && self.topic.count(producer) > 1;
+        let count = self.topic.count(producer);
         if let CopyPlacement::Hashed(hash) = placement
-            && has_keys
-            && asks_topic
+            && self.asks_topic(producer)
+            && count > 1
             && self.options.source.is_none()
+            && !self.options.survey.keys.all_fit(hash, count)
         {
             match self.options.own_partitions {
                 OwnPartitions::Ignored if hash == KeyHash::Murmur2 => {}
@@ -234,16 +242,31 @@ impl WritePlan<'_> {
         self.check_moved_keys()
     }
 
-    fn choose_placement<T>(&mut self, producer: &mut Producer<T>) -> Result<CopyPlacement> {
-        let needs_topics = self.options.source.is_some() || self.options.survey.keys.len() > 0;
+    fn needs_topics(&self) -> bool {
+        self.options.source.is_some() || self.options.survey.keys.len() > 0
+    }
+
+    fn target_hash<T>(&mut self, producer: &mut Producer<T>) -> Result<Option<KeyHash>> {
+        if !self.needs_topics() || producer.partition_count() <= 1 {
+            return Ok(None);
+        }
+        let recent = match self.asks_topic(producer) {
+            true => self.topic.recent_keys(producer)?,
+            false => self.topic.recent(producer)?,
+        };
+        Ok(recent.keys.hash())
+    }
+
+    fn choose_placement<T>(
+        &mut self,
+        producer: &mut Producer<T>,
+        target_hash: Option<KeyHash>,
+    ) -> Result<CopyPlacement> {
+        let needs_topics = self.needs_topics();
         let count = match &self.options.source {
             Some(source) => Some(source.partitions),
             None if needs_topics => self.own_source_count(producer.client()),
             None => None,
-        };
-        let target_hash = match needs_topics && producer.partition_count() > 1 {
-            true => self.topic.recent(producer)?.keys.hash(),
-            false => None,
         };
         let has_partitioner = producer.settings().partitioner != Partitioner::Default;
         let ignores = self.options.own_partitions == OwnPartitions::Ignored;

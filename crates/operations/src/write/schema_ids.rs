@@ -28,10 +28,58 @@ impl WritePlan<'_> {
             return Ok(());
         }
         match part.likely_id(&input.record) {
-            Some(_) if self.options.replaces_ids => Ok(()),
-            Some((id, payload)) => self.check_id(producer, input, part, (id, &payload)),
+            Some((id, payload)) if !self.options.replaces_ids => {
+                self.check_id(producer, input, part, (id, &payload))?;
+                self.check_type(producer, input, part, (id, &payload))
+            }
+            Some((id, payload))
+                if self.options.source.as_ref().is_some_and(|it| it.shares_registry) =>
+            {
+                self.check_type(producer, input, part, (id, &payload))
+            }
+            Some(_) => Ok(()),
             None => self.check_plain(producer, input, part),
         }
+    }
+
+    /// A valid id is right if the topic's subjects have its type, if the topic has such records, or if the
+    /// record comes from it.
+    fn check_type<T>(
+        &mut self,
+        producer: &mut Producer<T>,
+        input: &InputRecord<'_>,
+        part: Part,
+        (id, payload): (SchemaId, &[u8]),
+    ) -> Result<()> {
+        let (name, subjects) = (&self.topic.name, &mut self.subjects);
+        let source = self.options.source.as_ref().map(|it| it.name.as_str());
+        if subjects.compared_ids.contains(&(part, id))
+            || subjects.compared_ids.len() >= MAX_KNOWN_IDS
+            || source.or_else(|| input.source_topic()) == Some(name.as_str())
+            || !subjects.has(name, part)
+            || origins(&input.record.headers).iter().any(|it| it.topic == *name)
+        {
+            return Ok(());
+        }
+        subjects.compared_ids.insert((part, id));
+        let subject = part.subject(name);
+        let Some(registry) = &subjects.registry else { return Ok(()) };
+        let Ok(Some(schema)) = registry.schema(&subject, id) else { return Ok(()) };
+        let type_name = schema.type_of(payload).unwrap_or_default();
+        let has_type = registry.is_version(&subject, id)
+            || match subjects.types.get(registry, name, part, &type_name) {
+                Ok(found) => found.is_some_and(|(_, it)| it.format() == schema.format()),
+                Err(_) => false,
+            };
+        if has_type || self.topic.recent(producer)?.ids[part as usize].contains_key(&id) {
+            return Ok(());
+        }
+        self.findings.refuse(Problem::OtherSchema(part), || {
+            format!(
+                "the {} has the schema id {id}, whose type the subject {subject} lacks, so consumers may fail",
+                part.name()
+            )
+        })
     }
 
     /// Bytes without a schema are right if the topic has such records, or if they come from it.

@@ -20,10 +20,14 @@ pub struct SourceTopic {
     pub partitions: i32,
     /// Its recent keys fit this hash.
     pub hash: Option<KeyHash>,
+    /// It is in the target's cluster.
+    pub shares_cluster: bool,
+    /// Its schema ids are those of the target's registry.
+    pub shares_registry: bool,
 }
 
 impl SourceTopic {
-    /// Reads the recent keys of a topic that exists.
+    /// Reads the recent keys of a topic that exists, and takes it for one of the target's cluster.
     pub fn read(client: &Client, name: &str, partitions: i32) -> Result<Self, ClientError> {
         let mut hash = None;
         if partitions > 1 {
@@ -34,7 +38,13 @@ impl SourceTopic {
             reader.connect()?;
             hash = Recent::read(&mut reader)?.keys.hash();
         }
-        Ok(Self { name: name.to_owned(), partitions, hash })
+        Ok(Self {
+            name: name.to_owned(),
+            partitions,
+            hash,
+            shares_cluster: true,
+            shares_registry: true,
+        })
     }
 }
 

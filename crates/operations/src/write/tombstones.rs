@@ -1,7 +1,7 @@
 //! Deletes keys from a compacted topic wherever they still have a value.
 //!
 //! A tombstone deletes its key only in its own partition, and only with the same bytes. But a key may be in
-//! a partition from before others were added, may be a binary number, or may have an older schema id. So
+//! a partition from before others were added, may be a binary number, or may have an older id of its type. So
 //! the topic is read once, after the ordinary tombstones have been written.
 
 use std::time::Duration;
@@ -11,10 +11,10 @@ use ottla_client::offsets::log_offsets;
 use ottla_client::producer::{NewRecord, Producer};
 use ottla_client::{Client, ClientError};
 use ottla_formats::key_type::KeyType;
-use ottla_formats::schemas::Part;
 use ottla_formats::schemas::wire::split;
+use ottla_formats::schemas::{Part, RegistryError, SchemaId};
 use ottla_protocol::ErrorCode;
-use ottla_types::{SortedSet, TopicPartition};
+use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
 use super::{Choice, InputRecord, Result, WritePlan};
 
@@ -37,8 +37,8 @@ type Header = (Vec<u8>, Option<Vec<u8>>);
 #[derive(Default)]
 pub(super) struct DeletedKeys {
     exact: SortedSet<Vec<u8>>,
-    /// These are keys that were encoded with a schema, without its id.
-    payloads: SortedSet<Vec<u8>>,
+    /// These are keys that were encoded with a schema, without its id, each with the ids that it had.
+    payloads: SortedMap<Vec<u8>, Vec<SchemaId>>,
     /// These were typed as numbers, without a type.
     numbers: SortedSet<i64>,
     /// All tombstones get the headers of the first one.
@@ -50,7 +50,12 @@ impl DeletedKeys {
     fn contains(&self, key: &[u8]) -> bool {
         self.exact.contains(key)
             || KeyType::guess(key).decode(key).is_some_and(|it| self.numbers.contains(&it))
-            || split(key, None).is_some_and(|(_, payload)| self.payloads.contains(&*payload))
+    }
+
+    /// Returns true also for a key that differs in its schema id, which may be that of another type.
+    fn may_contain(&self, key: &[u8]) -> bool {
+        self.contains(key)
+            || split(key, None).is_some_and(|(_, payload)| self.payloads.contains_key(&*payload))
     }
 }
 
@@ -75,7 +80,12 @@ impl WritePlan<'_> {
             keys.exact.insert(key.to_vec());
             let number = str::from_utf8(typed).ok().and_then(|it| it.parse::<i64>().ok());
             match split(key, None).filter(|_| has_schema) {
-                Some((_, payload)) => _ = keys.payloads.insert(payload.into_owned()),
+                Some((id, payload)) => {
+                    let ids = keys.payloads.entry(payload.into_owned()).or_default();
+                    if !ids.contains(&id) {
+                        ids.push(id);
+                    }
+                }
                 None if self.options.key_type.is_none() => {
                     keys.numbers.extend(number.filter(|it| it.to_string().as_bytes() == typed));
                 }
@@ -119,6 +129,7 @@ impl WritePlan<'_> {
             }
             Ok(gap) => gap,
         };
+        let gap = self.drop_other_types(&keys, &mut alive).or(gap);
         if !alive.is_empty() {
             self.findings.choose(Choice::MoreTombstones(alive.len()));
         }
@@ -130,6 +141,32 @@ impl WritePlan<'_> {
             producer.send_to(Some(*partition), &record, now, tag.clone())?;
         }
         Ok(gap)
+    }
+
+    /// Takes the keys out of `alive` that are not known to have the type of a deleted key. Returns the reason
+    /// if the registry has not told.
+    fn drop_other_types(
+        &self,
+        keys: &DeletedKeys,
+        alive: &mut SortedSet<(i32, Vec<u8>)>,
+    ) -> Option<String> {
+        let (subject, mut verdicts) = (Part::Key.subject(&self.topic.name), SortedMap::new());
+        let mut is_same_type = |ids: [SchemaId; 2], payload: &[u8]| {
+            let verdict = verdicts.entry(ids).or_insert_with(|| match &self.subjects.registry {
+                Some(registry) => registry.is_same_type(&subject, ids, payload),
+                None => Err(RegistryError::Unavailable("there is no schema registry".into())),
+            });
+            *verdict == Ok(true)
+        };
+        alive.retain(|(_, key)| {
+            keys.contains(key)
+                || split(key, None).is_some_and(|(id, payload)| {
+                    let mut deleted = keys.payloads.get(&*payload).into_iter().flatten();
+                    deleted.any(|own| is_same_type([*own, id], &payload))
+                })
+        });
+        let error = verdicts.into_values().find_map(std::result::Result::err)?.to_string();
+        Some(format!("the type of a key is unknown: {}", error.trim_end_matches('.')))
     }
 }
 
@@ -161,7 +198,7 @@ fn search(
             if count > limit.records {
                 return Ok(false);
             }
-            if let Some(key) = record.key.filter(|key| keys.contains(key)) {
+            if let Some(key) = record.key.filter(|key| keys.may_contain(key)) {
                 let place = (name.partition, key.to_vec());
                 if record.value.is_some() {
                     alive.insert(place);

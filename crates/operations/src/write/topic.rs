@@ -7,7 +7,7 @@ use ottla_client::{Client, ClientError, check};
 use ottla_formats::key_type::KeyType;
 use ottla_formats::placement::{KeyPlacer, KeySample, MAX_PARTITIONS};
 use ottla_formats::reader::check_partition;
-use ottla_formats::schemas::Part;
+use ottla_formats::schemas::{Part, SchemaId};
 use ottla_formats::timestamps::Timestamps;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_partitions_request::{
@@ -33,6 +33,8 @@ const FIRST_SAMPLE: SampleSize =
     SampleSize { partitions: 32, partition_bytes: 128 << 10, bytes: 512 << 10 };
 const SECOND_SAMPLE: SampleSize =
     SampleSize { partitions: 1000, partition_bytes: 2 << 20, bytes: 16 << 20 };
+/// Binary data can look like a new schema id in each record, so a sample keeps only this many of each part.
+const MAX_RECENT_IDS: usize = 20;
 /// This is the resource type of a topic in requests about configs.
 const TOPIC_RESOURCE: i8 = 2;
 
@@ -42,11 +44,14 @@ pub(super) struct Recent {
     pub keys: KeyPlacer,
     /// All keys have this type.
     pub key_type: Option<KeyType>,
-    /// For keys and for values, this says whether any has a schema id, and whether any is plain.
-    pub has_ids: [bool; 2],
+    /// These are the schema ids of keys and of values. Each has a payload, unless all may be 64-bit numbers.
+    pub ids: [SortedMap<SchemaId, Option<Vec<u8>>>; 2],
+    /// For keys and for values, this says whether any is plain.
     pub has_plain: [bool; 2],
     /// Some partitions could not be read.
     pub is_partial: bool,
+    /// This is the reason for that, if it may pass.
+    outage: Option<ClientError>,
     /// A larger sample would have more keys.
     is_cut: bool,
 }
@@ -54,12 +59,15 @@ pub(super) struct Recent {
 impl Recent {
     pub fn read<T>(producer: &mut Producer<T>) -> Result<Self, ClientError> {
         let first = Self::sample(producer, FIRST_SAMPLE)?;
-        let has_keys = first.has_ids[Part::Key as usize] || first.has_plain[Part::Key as usize];
+        let has_keys = first.has_ids(Part::Key) || first.has_plain[Part::Key as usize];
         if first.is_cut && has_keys && first.keys.hash().is_none() && producer.partition_count() > 1
         {
             let second = Self::sample(producer, SECOND_SAMPLE)?;
-            // A slow link may not carry it in time.
-            return Ok(if second.is_partial { first } else { second });
+            return Ok(if second.is_partial {
+                Self { outage: second.outage, ..first }
+            } else {
+                second
+            });
         }
         Ok(first)
     }
@@ -76,7 +84,17 @@ impl Recent {
             }
             for (part, bytes) in Part::BOTH.into_iter().zip([record.key, record.value]) {
                 match part.split_stored(record) {
-                    Some(_) => recent.has_ids[part as usize] = true,
+                    Some((id, payload)) => {
+                        let ids = &mut recent.ids[part as usize];
+                        if ids.len() < MAX_RECENT_IDS {
+                            let kept = ids.entry(id).or_default();
+                            if kept.is_none()
+                                && bytes.is_some_and(|it| it.len() != size_of::<i64>())
+                            {
+                                *kept = Some(payload.into_owned());
+                            }
+                        }
+                    }
                     None => recent.has_plain[part as usize] |= bytes.is_some(),
                 }
             }
@@ -85,14 +103,23 @@ impl Recent {
             keys: KeyPlacer::new(sample, producer.partition_count()),
             key_type: key_types.pop().filter(|_| key_types.is_empty()),
             is_partial: gaps.is_unreadable,
+            outage: gaps.outage,
             is_cut: gaps.is_cut,
             ..recent
         })
     }
 
+    fn key_outage(&self) -> Option<ClientError> {
+        self.outage.clone().filter(|_| self.keys.hash().is_none())
+    }
+
+    pub fn has_ids(&self, part: Part) -> bool {
+        !self.ids[part as usize].is_empty()
+    }
+
     /// Returns true if the topic may have records, but none could be read.
     pub fn is_unknown(&self) -> bool {
-        self.is_partial && self.has_ids == [false; 2] && self.has_plain == [false; 2]
+        self.is_partial && self.ids.iter().all(SortedMap::is_empty) && self.has_plain == [false; 2]
     }
 }
 
@@ -208,14 +235,35 @@ impl Topic {
         };
         if let Some(keys) = self.earlier_keys.take() {
             recent.keys = KeyPlacer::new(keys, producer.partition_count());
+            recent.outage = None;
         }
         Ok(self.recent.insert(recent))
+    }
+
+    /// Returns the recent records for placing keys. Unless the others show the hash, it waits for a missing
+    /// leader as long as a record would.
+    pub fn recent_keys<T>(&mut self, producer: &mut Producer<T>) -> Result<&Recent> {
+        let mut deadline = None;
+        while let Some(outage) = self.recent(producer)?.key_outage() {
+            let now = producer.client().clock().monotonic();
+            if now >= *deadline.get_or_insert_with(|| now + producer.settings().delivery_timeout) {
+                return Err(Problem::UnreadKeys.error(format!(
+                    "the recent keys of {} cannot be read, so the partition of a key is unknown: {}",
+                    self.name,
+                    outage.to_string().trim_end_matches('.')
+                )));
+            }
+            producer.await_leaders()?;
+            self.recent = None;
+        }
+        self.recent(producer)
     }
 
     /// Returns the topic's keys from before the input, if they show no hash and are few enough to save.
     /// Otherwise the first part of an input could outvote them.
     pub fn take_earlier_keys(&mut self) -> Option<KeySample> {
-        self.earlier_keys.take().or_else(|| self.recent.take()?.keys.into_few_keys())
+        let recent = self.recent.take().filter(|it| it.outage.is_none());
+        self.earlier_keys.take().or_else(|| recent?.keys.into_few_keys())
     }
 
     fn configs<T>(&mut self, producer: &mut Producer<T>) -> Result<Configs> {

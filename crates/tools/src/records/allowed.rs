@@ -55,7 +55,7 @@ pub fn with_way_out(Refusal { problem, reason }: Refusal, topic: &str) -> String
         }
         Problem::NullText => "--tombstone writes a real null".into(),
         Problem::KeyOrder => "`ottla consume --sort time` puts the records in order".into(),
-        Problem::CustomPartitioner => {
+        Problem::CustomPartitioner | Problem::UnreadKeys => {
             "Name its partition with --partition, or a hash with -X partitioner=, such as java"
                 .into()
         }
@@ -70,13 +70,20 @@ pub fn with_way_out(Refusal { problem, reason }: Refusal, topic: &str) -> String
             part.subject(topic),
             part.name()
         ),
+        Problem::UnknownSchema(part) => format!(
+            "To encode it, add {}subject SUBJECT; to write it as it is, add --raw {}",
+            prefix(part),
+            part.name()
+        ),
         Problem::ForeignId(part) => format!(
             "--schemas-from URL copies the schemas from the source's registry. If the ids are those \
              of this cluster's registry, add --raw {}",
             part.name()
         ),
         Problem::RegistryDown => "To write without a schema, add --raw key,value".into(),
-        Problem::Misfit(part) => format!("To write it as it is, add --raw {}", part.name()),
+        Problem::Misfit(part) | Problem::OtherSchema(part) => {
+            format!("To write it as it is, add --raw {}", part.name())
+        }
         Problem::AmbiguousType(part) => format!("{}message chooses one", prefix(part)),
         Problem::MissingPartition(partition) => format!(
             "`ottla topics alter {topic} --partitions {}` adds partitions, and --repartition lets \

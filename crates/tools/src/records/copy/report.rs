@@ -201,7 +201,9 @@ impl Report<'_> {
             Problem::CustomPartitioner | Problem::SplitKeys => {
                 "Copy to a new topic, or name a hash with -X partitioner=, such as java".into()
             }
-            Problem::MixedSchemas(part) => format!("If you mean it, add --raw {}", part.name()),
+            Problem::MixedSchemas(part) | Problem::OtherSchema(part) => {
+                format!("If you mean it, add --raw {}", part.name())
+            }
             Problem::RegistryDown => "To copy without this check, add --raw key,value".into(),
             Problem::TooLarge => {
                 "Raise that limit, or compress the records with --compression".into()
