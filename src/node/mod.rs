@@ -40,7 +40,7 @@ use ottla_config::listeners::Endpoint;
 use ottla_config::{Config, keys};
 use ottla_http::registry::BuiltIn;
 use ottla_http::{Http, HttpSecurity, Started};
-use ottla_network::{Admissions, Authenticator, Dispatcher, Listener, Serving};
+use ottla_network::{Admissions, Authenticator, BindError, Dispatcher, Listener, Serving};
 use ottla_node::directory_watch::DirectoryWatch;
 use ottla_node::threads::Threads;
 pub use ottla_node::{StartError, StartFailure, transports};
@@ -134,10 +134,7 @@ impl Broker {
     async fn start_on(mut config: Config, platform: &Platform) -> Result<Self, StartFailure> {
         let seeding = Seeding::open(&config).await?;
         let mut zookeeper = ZooKeeper::prepare(&mut config, platform).await?;
-        let explain = |it: StartFailure| StartFailure {
-            error: permissions::explain(&config, it.error),
-            ..it
-        };
+        let explain = |failure| permissions::explain_failure(&config, failure);
         let locks = lock_directories(&config, platform).map_err(explain)?;
         let generated = sasl_ssl::prepare_keys(&config)?;
         let tls = Arc::new(Tls::default());
@@ -152,13 +149,9 @@ impl Broker {
         warn_of_exposure(&config, clients.iter().chain(&controllers), http.as_ref(), &security);
         let logins = sasl::authenticators(clients.iter().chain(&controllers));
         sasl::load_keys(&logins).await?;
-        if quorum::is_alone(&config) {
-            // Clients cannot use another broker meanwhile. Only a socket that listens keeps its port.
-            clients.iter().chain(&controllers).try_for_each(Listener::listen)?;
-        }
+        listen_if_alone(&config, clients.iter().chain(&controllers))?;
         let store = open_locked_storage(&config, platform, locks).map_err(explain)?;
-        let directory_watch =
-            DirectoryWatch::start(Arc::clone(&store)).map_err(StartError::Thread)?;
+        let watch = DirectoryWatch::start(Arc::clone(&store)).map_err(StartError::Thread)?;
         let node = config.node();
         let mut told_clients = with_ports(&node.advertised_listeners, &clients);
         let told_controllers = with_ports(&node.advertised_controller_listeners, &controllers);
@@ -181,15 +174,9 @@ impl Broker {
         let address = listeners::inter_broker_address(&settings, &clients);
         let bound = Bound { clients, controllers, endpoints: told_clients };
         let joined = bound.join(&core, &admissions, &threads, &zookeeper, &seeding, platform);
-        let joined = tokio::select! {
-            joined = joined => joined,
-            () = directory_watch.metadata_lost() => Err(StartError::Storage(core.failure.happens().await)),
-        };
-        let (controllers, membership, clients) = match joined {
+        let (controllers, membership, clients) = match watch.unless_lost(joined).await {
             Ok(joined) => joined,
-            Err(error) => {
-                return Err(abort_start(error, core, http, threads).await.into());
-            }
+            Err(error) => return Err(abort_start(error, core, http, threads).await.into()),
         };
         zookeeper.announce(&settings, &advertised);
         let broker = Self {
@@ -205,7 +192,7 @@ impl Broker {
             admissions,
             threads,
             zookeeper,
-            _directory_watch: directory_watch,
+            _directory_watch: watch,
         };
         let started = for_http(&broker, address, security, logins, &platform.secure);
         let broker = broker.serve_http(started, seeding, registry, platform.descriptors).await?;
@@ -355,6 +342,16 @@ impl Bound {
             }
         }
     }
+}
+
+/// A node without others listens at once, since its clients cannot use another broker meanwhile. Only a socket
+/// that listens is sure to keep its port.
+fn listen_if_alone<'l>(
+    config: &Config,
+    bound: impl Iterator<Item = &'l Listener>,
+) -> Result<(), BindError> {
+    let is_alone = quorum::is_alone(config);
+    bound.filter(|_| is_alone).try_for_each(Listener::listen)
 }
 
 fn warn_of_exposure<'l>(

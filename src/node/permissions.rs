@@ -8,7 +8,7 @@ use std::path::Path;
 use ottla_config::{Config, keys};
 use ottla_system::sys::os::{OtherOwner, files};
 
-use super::StartError;
+use super::{StartError, StartFailure};
 
 /// Adds the cure to an error of the log directories, if their owner is its cause.
 pub fn explain(config: &Config, error: StartError) -> StartError {
@@ -31,6 +31,11 @@ pub fn explain(config: &Config, error: StartError) -> StartError {
         "{error}. The container runs as user {user}, and the directory belongs to user {owner}: set \
          `user: \"{owner}\"`, give the directory to user {user}, or set KAFKA_LOG_DIRS to another"
     ))
+}
+
+/// Does the same as [`explain`], and keeps what else the failure says.
+pub fn explain_failure(config: &Config, failure: StartFailure) -> StartFailure {
+    StartFailure { error: explain(config, failure.error), ..failure }
 }
 
 /// The owner of what this process cannot write: the directory's lock, or else the directory, or the

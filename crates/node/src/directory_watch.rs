@@ -12,6 +12,8 @@ use ottla_storage::log_manager::LogStore;
 use ottla_system::sys::thread::{self, Priority};
 use tokio::sync::Notify;
 
+use super::StartError;
+
 /// With its stop, a broker is gone well within a second, and within the wait of the next one for its ports.
 const INTERVAL: Duration = Duration::from_millis(250);
 
@@ -39,9 +41,18 @@ impl DirectoryWatch {
         Ok(Self { stop, thread: Some(thread), metadata_lost })
     }
 
-    /// Waits for the loss of the metadata directory, which a node that waits for its quorum would not notice.
-    pub async fn metadata_lost(&self) {
-        self.metadata_lost.notified().await;
+    /// Ends a part of the start if the metadata directory is lost, which a node that waits for its quorum
+    /// would not notice.
+    pub async fn unless_lost<T>(
+        &self,
+        start: impl Future<Output = Result<T, StartError>>,
+    ) -> Result<T, StartError> {
+        tokio::select! {
+            result = start => result,
+            () = self.metadata_lost.notified() => {
+                Err(StartError::Storage("the metadata directory has been deleted or moved".to_owned()))
+            }
+        }
     }
 }
 
