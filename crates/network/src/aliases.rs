@@ -12,7 +12,7 @@ use ottla_system::sys::os::process::open_proc;
 use ottla_system::sys::os::{self, Route};
 
 use super::ListenerInfo;
-use super::peer_gate::is_container_bridge;
+use super::peer_gate::{is_container_bridge, is_loopback_source};
 use super::routes::Routes;
 
 /// Addresses from which Docker Desktop and Podman's virtual machine forward published ports. With the
@@ -132,8 +132,8 @@ impl Aliases {
 
     fn origin(&mut self, peer: IpAddr, local: IpAddr) -> Origin {
         match peer {
-            _ if peer.is_loopback() && local.is_loopback() => Origin::Loopback,
-            _ if peer.is_loopback() => Origin::Routed,
+            _ if is_loopback_source(peer) && local.is_loopback() => Origin::Loopback,
+            _ if is_loopback_source(peer) => Origin::Routed,
             _ if peer == local => Origin::OwnAddress,
             IpAddr::V4(peer) => self.origin_by_route(peer),
             IpAddr::V6(_) => match (self.find_route)(local, peer) {

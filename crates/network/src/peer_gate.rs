@@ -34,11 +34,20 @@ impl fmt::Display for RefusedPeer {
     }
 }
 
+/// Returns true for a source address that never leaves this computer. IPv6 has only one loopback address,
+/// so Istio uses `::6`, from the network `::/96` that nobody routes.
+pub fn is_loopback_source(peer: IpAddr) -> bool {
+    match peer {
+        IpAddr::V4(peer) => peer.is_loopback(),
+        IpAddr::V6(peer) => peer.to_bits() >> 32 == 0,
+    }
+}
+
 /// Returns true if a program on this computer has connected from `peer` to the address `local` for
 /// itself. Such a connection leaves from loopback only if it goes to loopback. A sidecar such as
 /// Istio's passes strangers on from 127.0.0.6 to the address that they have dialled.
 pub fn is_local_client(peer: IpAddr, local: IpAddr) -> bool {
-    peer == local || (peer.is_loopback() && local.is_loopback())
+    peer == local || (is_loopback_source(peer) && local.is_loopback())
 }
 
 /// Decides about a connection from `peer` to the address `local`. `route` finds the route back, and
@@ -47,7 +56,7 @@ pub fn admits(peer: IpAddr, local: IpAddr, route: impl FnOnce() -> Option<Route>
     if is_local_client(peer, local) {
         return true;
     }
-    if peer.is_loopback() {
+    if is_loopback_source(peer) {
         return false;
     }
     // Every interface has this network, so the route does not say where the peer is.
@@ -112,6 +121,15 @@ mod tests {
             let case = format!("{peer} by {route:?}");
             assert_eq!(admits(ip(peer), ip("192.0.2.10"), || route), is_admitted, "{case}");
         }
+    }
+
+    #[test]
+    fn a_sidecar_is_refused_over_ipv6_too() {
+        let local = ip("2001:db8::10");
+        for (peer, is_admitted) in [("::1", false), ("::6", false), ("2001:db8::6", true)] {
+            assert_eq!(admits(ip(peer), local, || Some(Route::Local)), is_admitted, "{peer}");
+        }
+        assert!(is_local_client(ip("::6"), ip("::1")));
     }
 
     #[test]
