@@ -31,7 +31,10 @@ impl Host {
     pub(super) fn parse_range(text: &str) -> Result<Self, &'static str> {
         let (address, bits) = text.split_once('/').ok_or("it has no prefix length")?;
         let (address, width) = match address.contains(':') {
-            true => (parse_v6(address).ok_or("it is not an IPv6 address")?.into(), 128),
+            true => {
+                let network = parse_v6(address).filter(|it| it.to_ipv4_mapped().is_none());
+                (network.ok_or("it is not an IPv6 address")?.into(), 128)
+            }
             false => (parse_v4(address).ok_or("it is not an IPv4 address")?.into(), 32),
         };
         let bits = bits.parse().ok().filter(|bits| *bits <= width);
@@ -55,7 +58,11 @@ impl Host {
 
 /// Returns the host to store in a new ACL: an address as [`java_text`] writes it, and anything else unchanged.
 pub fn stored_host(text: &str) -> String {
-    parse_address(text).map_or_else(|| text.to_owned(), java_text)
+    // Java writes the zone of a link-local client, so Kafka matches such an address only with it.
+    let needs_zone = |address: &IpAddr| {
+        text.contains('%') && matches!(address, IpAddr::V6(it) if it.is_unicast_link_local())
+    };
+    parse_address(text).filter(|it| !needs_zone(it)).map_or_else(|| text.to_owned(), java_text)
 }
 
 /// Returns the only spelling of an address that Kafka 4.4.0 matches, since it compares hosts as text. Java
@@ -68,7 +75,8 @@ pub fn java_text(address: IpAddr) -> String {
 }
 
 fn parse_address(text: &str) -> Option<IpAddr> {
-    let v6 = || Some(without_brackets(text).parse::<Ipv6Addr>().ok()?.to_canonical());
+    // A prefix length after a zone is not a part of that zone.
+    let v6 = || Some(parse_v6(text).filter(|_| !text.contains('/'))?.to_canonical());
     parse_v4(text).map(IpAddr::V4).or_else(v6)
 }
 
@@ -86,5 +94,5 @@ fn parse_v4(text: &str) -> Option<Ipv4Addr> {
 fn parse_v6(text: &str) -> Option<Ipv6Addr> {
     let text = without_brackets(text);
     let without_zone = text.split_once('%').map_or(text, |(address, _)| address);
-    without_zone.parse().ok().filter(|address: &Ipv6Addr| address.to_ipv4_mapped().is_none())
+    without_zone.parse().ok()
 }

@@ -202,7 +202,19 @@ fn lines(entries: &SortedSet<Entry>) -> String {
 
 /// Returns the entries with their addresses in the form that Kafka matches.
 fn as_stored(entries: &SortedSet<Entry>) -> SortedSet<Entry> {
-    entries.iter().map(|entry| Entry { host: stored_host(&entry.host), ..entry.clone() }).collect()
+    entries.iter().map(stored_entry).collect()
+}
+
+fn stored_entry(entry: &Entry) -> Entry {
+    Entry { host: stored_host(&entry.host), ..entry.clone() }
+}
+
+/// Adds the stored form of each entry, and the existing entries that differ only in how they spell the host.
+fn add_spellings(entries: &mut SortedSet<Entry>, existing: Acls) {
+    let stored = as_stored(entries);
+    let existing = existing.into_iter().flat_map(|(_, entries)| entries);
+    entries.extend(existing.filter(|entry| stored.contains(&stored_entry(entry))));
+    entries.extend(stored);
 }
 
 impl Tool for Options {
@@ -428,8 +440,10 @@ impl Options {
                     continue;
                 }
             }
-            // Another tool may have stored the address as it was typed.
-            entries.extend(as_stored(&entries));
+            // Another tool may have stored an address in any spelling.
+            if entries.iter().any(|entry| entry.host != "*") {
+                add_spellings(&mut entries, describe(client, &resource)?);
+            }
             delete(client, &resource, &entries)?;
         }
         Ok(())
@@ -589,4 +603,27 @@ fn delete(
         false => !entries.iter().any(|entry| found.contains(entry)),
     });
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_spelling_of_an_address_is_removed_and_nothing_else() {
+        let entry = |host: &str, operation| Entry {
+            principal: "User:*".to_owned(),
+            host: host.to_owned(),
+            operation,
+            permission: 2,
+        };
+        let writes = |hosts: &[&str]| -> SortedSet<Entry> {
+            hosts.iter().map(|host| entry(host, WRITE)).collect()
+        };
+        let mut existing = writes(&["::1", "::1%lo", "::2", "*"]);
+        existing.insert(entry("[::1]", READ));
+        let mut entries = writes(&["0::1"]);
+        add_spellings(&mut entries, [(cluster_resource(), existing)].into_iter().collect());
+        assert_eq!(lines(&entries), lines(&writes(&["0::1", "0:0:0:0:0:0:0:1", "::1", "::1%lo"])));
+    }
 }
