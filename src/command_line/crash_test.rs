@@ -117,7 +117,8 @@ impl Host for Program<'_> {
         let registry = ready.schema_registry.as_ref();
         Ok(Broker {
             servers: ready.bootstrap_servers.clone(),
-            advice_for_containers: options.advice_for_containers(),
+            advice_for_containers: options
+                .advice_for_containers(ready.sasl_ssl.as_ref().map(|it| &*it.bootstrap_servers)),
             http: http.to_owned(),
             registry: registry
                 .map(|url| url.replacen("://", credentials.as_deref().unwrap_or("://"), 1)),

@@ -117,19 +117,20 @@ fn run_with_broker(
     {
         print_report(status, &url, err);
     }
-    if let Some(text) = broker.stop().and_then(|usage| unused(usage, ready.servers(), options)) {
+    if let Some(text) = broker.stop().and_then(|usage| unused(usage, &ready, options)) {
         say(&text, err);
     }
     Ok(result)
 }
 
 /// States what the broker has seen. It does not judge, because a command may need no records at all.
-fn unused(usage: Usage, servers: &str, options: &Options) -> Option<String> {
+fn unused(usage: Usage, ready: &broker::Ready, options: &Options) -> Option<String> {
+    let servers = ready.servers();
     match usage {
         Usage::None => Some(format!(
             "No Kafka client connected to {servers}. To put this address into another environment \
              variable, use --env NAME.{}",
-            options.advice_for_containers()
+            options.advice_for_containers(ready.sasl_ssl.as_ref().map(|it| &*it.bootstrap_servers))
         )),
         Usage::Connected => Some(format!("No Kafka client wrote or read a record at {servers}.")),
         Usage::Records => None,

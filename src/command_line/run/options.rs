@@ -218,8 +218,21 @@ impl Options {
     }
 
     /// Returns the sentence that says how a client in a container reaches the broker, after a space. It is
-    /// empty if the user has chosen the listeners.
-    pub fn advice_for_containers(&self) -> String {
+    /// empty if the user has chosen the listeners. `sasl_ssl` is the address of the listener of `--sasl-ssl`.
+    pub fn advice_for_containers(&self, sasl_ssl: Option<&str>) -> String {
+        if let Some(port) = sasl_ssl.and_then(|address| ports(address).next())
+            && self.given(LISTENERS).is_none()
+        {
+            let address = match self.port {
+                Some(0) if os::can_find_routes() => "a --port other than 0".to_owned(),
+                _ => format!("host.docker.internal:{port}"),
+            };
+            let key = keys::OTTLA_SASL_SSL_HOSTS.name;
+            return format!(
+                " A client in a container needs {address}, and the broker needs --override \
+                 {key}=host.docker.internal for it."
+            );
+        }
         let port = match (self.listeners.docker_port, self.port.unwrap_or(KAFKA_PORT)) {
             (Some(port @ 1..), _) => port,
             _ if self.given(LISTENERS).is_some() => return String::new(),
@@ -239,5 +252,26 @@ impl Options {
     pub fn http_scheme(&self) -> &'static str {
         let tls = self.given(keys::OTTLA_HTTP_SSL_ENABLE.name);
         if tls.is_some_and(|it| it.eq_ignore_ascii_case("true")) { "https" } else { "http" }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Command {
+        #[command(flatten)]
+        options: Options,
+    }
+
+    #[test]
+    fn beside_a_password_containers_are_told_its_port_and_its_setting() {
+        let options = Command::parse_from(["run", "--sasl-ssl", "a:b"]).options;
+        let advice = options.advice_for_containers(Some("localhost:9094"));
+        assert!(advice.contains("host.docker.internal:9094"), "{advice}");
+        assert!(advice.contains("ottla.sasl.ssl.hosts=host.docker.internal"), "{advice}");
     }
 }
