@@ -37,6 +37,7 @@ pub(super) fn bind(config: &Config) -> Result<Option<Listener>, StartFailure> {
         let settings = SocketSettings {
             private: config.advice_if_private(REGISTRY_LISTENER),
             adds_loopback: config.is_opened_by_flag(REGISTRY_LISTENER),
+            fallback_host: config.fallback_host(REGISTRY_LISTENER),
             is_optional: can_move,
             ..SocketSettings::default()
         };

@@ -3,10 +3,12 @@
 //! They join the node's identity after it has been read. `listeners` and `advertised.listeners` stay as
 //! they were given, and so does all that follows from them.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use ottla_security::sasl::ADDED_LISTENER as SASL_SSL;
 use ottla_security::tls::server_name;
+use ottla_system::sys::resolver;
 
 use super::listeners::{Endpoint, SecurityProtocol};
 use super::private::is_local;
@@ -168,14 +170,17 @@ fn add_sasl_ssl(config: &mut Config, wants_free_ports: bool) -> Result<(), Confi
     let protocol = SecurityProtocol::SaslSsl;
     let new = Endpoint { listener: SASL_SSL.to_owned(), host: first.host.clone(), port, protocol };
     let Some(opened) = config.audience.host_of_sasl_ssl.clone() else {
+        let fallback = config.fallback_host(&first.listener);
+        config.audience.fallback_hosts.extend(fallback.map(|host| (SASL_SSL.to_owned(), host)));
         if config.is_private(&first.listener) {
             config.audience.private.push(SASL_SSL.to_owned());
         }
         return add(config, LOGIN, new, hosts.first().unwrap_or(&usual));
     };
+    check_opened_host(&opened)?;
     // The certificate is made for the advertised host, so that cannot depend on the connection.
     let mut known = hosts.iter().chain([&usual, &opened]);
-    let Some(advertised) = known.find(|it| server_name(it).is_ok() && !is_local(it)) else {
+    let Some(advertised) = known.find(|it| can_lead_here(it)) else {
         return Err(ConfigError::Conflict(format!(
             "--host with --sasl-ssl needs the name or address by which other machines reach this \
              one, for the certificate. Add --override {}=NAME",
@@ -185,6 +190,33 @@ fn add_sasl_ssl(config: &mut Config, wants_free_ports: bool) -> Result<(), Confi
     config.audience.opened.push(SASL_SSL.to_owned());
     let host = Some(opened.clone()).filter(|it| !it.is_empty());
     add(config, LOGIN, Endpoint { host, ..new }, advertised)
+}
+
+/// Returns true if other machines may reach this one by that host. A name is not looked up, since they
+/// may resolve it differently: many systems map their own name to 127.0.1.1.
+fn can_lead_here(host: &str) -> bool {
+    server_name(host).is_ok() && !is_local(host) && !host.parse().is_ok_and(stays_on_machine)
+}
+
+fn stays_on_machine(address: IpAddr) -> bool {
+    address.to_canonical().is_loopback() || address.to_canonical().is_unspecified()
+}
+
+/// Refuses a `--host` for which the listener would bind loopback, whatever name it advertises.
+fn check_opened_host(host: &str) -> Result<(), ConfigError> {
+    if host.is_empty() {
+        return Ok(());
+    }
+    // The listener reports a name that has no address.
+    let addresses = resolver::resolve(host, 0).unwrap_or_default();
+    match addresses.first().map(|it| it.ip().to_canonical()).filter(IpAddr::is_loopback) {
+        Some(address) => Err(ConfigError::Conflict(format!(
+            "--host {host} stands for {address}, which other machines cannot reach. Use --host \
+             0.0.0.0, and add --override {}=NAME with the name by which they reach this one",
+            keys::OTTLA_SASL_SSL_HOSTS.name
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// What `first` advertises, except a container's id: each new container would need another CA.

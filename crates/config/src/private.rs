@@ -7,6 +7,7 @@
 //! `network` enforces what is decided here.
 
 use core::net::IpAddr;
+use std::collections::BTreeMap;
 
 use ottla_types::HostPort;
 
@@ -30,6 +31,8 @@ pub(crate) struct Audience {
     pub private: Vec<String>,
     /// The names of the listeners that have the address of `--host`.
     pub opened: Vec<String>,
+    /// The listeners that have all addresses only for the sake of containers, each with its own host.
+    pub fallback_hosts: BTreeMap<String, String>,
     /// The value of `--host`, if it is meant for the listener of `--sasl-ssl`.
     pub host_of_sasl_ssl: Option<String>,
 }
@@ -111,7 +114,8 @@ pub(crate) fn complete(
             if quorum.iter().all(|HostPort(host, _)| is_loopback(host)) {
                 // The node must recognise its own address among them. Otherwise it needs no lookup.
                 host = quorum.iter().find(|it| it.1 == port).map_or("127.0.0.1", |it| it.0);
-            } else if quorum.iter().all(|HostPort(host, _)| is_local(host)) {
+            } else if has_login || quorum.iter().all(|HostPort(host, _)| is_local(host)) {
+                // `--sasl-ssl` is only for a single broker, whose controller no other host needs.
                 private.push(name.clone());
             }
         }
@@ -136,7 +140,8 @@ pub(crate) fn complete(
             private.push(REGISTRY_LISTENER.to_owned());
         }
     }
-    Ok(Audience { private, opened, host_of_sasl_ssl: host_of_sasl_ssl.map(str::to_owned) })
+    let host_of_sasl_ssl = host_of_sasl_ssl.map(str::to_owned);
+    Ok(Audience { private, opened, host_of_sasl_ssl, ..Audience::default() })
 }
 
 fn move_registry(settings: &mut GivenSettings, host: &str) {
@@ -163,10 +168,11 @@ pub(crate) fn admit_containers(config: &mut Config) -> Result<(), ConfigError> {
             None if name == REGISTRY_LISTENER => HostPort::parse(&registry).map(|it| it.0.into()),
             None => None,
         };
-        if !host.is_some_and(|host| is_loopback(&host)) {
+        let Some(host) = host.filter(|host| is_loopback(host)) else {
             let reason = format!("{name} is not a listener for clients on localhost");
             return Err(config.refuse(key.name, &reason));
-        }
+        };
+        config.audience.fallback_hosts.insert(name.clone(), host);
         config.audience.private.push(name);
     }
     Ok(())
@@ -213,6 +219,11 @@ impl Config {
     /// Returns true if `ottla.container.listeners` names this listener.
     pub fn is_for_containers(&self, listener: &str) -> bool {
         self.get(keys::OTTLA_CONTAINER_LISTENERS).iter().any(|it| it.eq_ignore_ascii_case(listener))
+    }
+
+    /// Returns the loopback host of a listener that has all addresses only for the sake of containers.
+    pub fn fallback_host(&self, listener: &str) -> Option<String> {
+        self.audience.fallback_hosts.get(listener).cloned()
     }
 
     /// Returns true if this listener has the address of `--host`. It must serve `localhost` too.
@@ -328,10 +339,53 @@ mod tests {
             let found = listeners(with(host), variables).unwrap();
             assert!(found.starts_with(start), "{found}");
         }
-        for variables in ["", "KAFKA_OTTLA_SASL_SSL_HOSTS=localhost,host.docker.internal"] {
-            let error = listeners(with(""), variables).unwrap_err().to_string();
-            assert!(error.contains("ottla.sasl.ssl.hosts"), "{error}");
+    }
+
+    #[test]
+    fn beside_a_password_the_host_flag_needs_a_host_that_other_machines_can_reach() {
+        for (host, names) in [
+            ("", ""),
+            ("", "localhost,host.docker.internal"),
+            ("", "0.0.0.0"),
+            ("", "::,::ffff:127.0.0.1"),
+            ("::ffff:127.0.1.1", ""),
+            ("::ffff:127.0.1.1", "devbox"),
+        ] {
+            let flags = Flags { host: Some(host), sasl_ssl: Some("a:b"), ..Flags::default() };
+            let variables = format!("KAFKA_OTTLA_SASL_SSL_HOSTS={names}");
+            let error = listeners(flags, &variables).unwrap_err().to_string();
+            assert!(error.contains("--override ottla.sasl.ssl.hosts=NAME"), "{error}");
         }
+    }
+
+    #[test]
+    fn beside_a_password_the_controller_stays_private() {
+        for variables in [
+            "KAFKA_CONTROLLER_QUORUM_VOTERS=1@devbox:9093",
+            "KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=devbox:9093",
+            "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://devbox:9092,CONTROLLER://devbox:9093",
+        ] {
+            for host in [None, Some("192.0.2.7")] {
+                let flags = Flags { host, sasl_ssl: Some("a:b"), ..Flags::default() };
+                let found = listeners(flags, variables).unwrap();
+                assert!(found.contains(" CONTROLLER://:9093! "), "{found}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_listeners_that_are_extended_to_containers_can_fall_back() {
+        let config = Config::from_overrides(&[
+            (LISTENERS, "PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093"),
+            ("ottla.schema.registry.listener", "localhost:8081"),
+            ("ottla.container.listeners", container_listeners(true).as_str()),
+            ("ottla.sasl.ssl.login", "a:b"),
+            ("ottla.docker.port", "7"),
+        ])
+        .unwrap();
+        let hosts = ["PLAINTEXT", "SASL_SSL", REGISTRY_LISTENER, "DOCKER"]
+            .map(|name| config.fallback_host(name).unwrap_or_default());
+        assert_eq!(hosts, ["127.0.0.1", "127.0.0.1", "localhost", ""]);
     }
 
     #[test]

@@ -32,11 +32,25 @@ pub(super) struct Bound {
     pub sockets: Vec<TcpListener>,
     /// It should have had `::1`, too, but another program has the port there.
     pub is_ipv6_taken: bool,
+    /// It has only [`SocketSettings::fallback_host`], because another program has the port elsewhere.
+    pub has_fallen_back: bool,
+}
+
+/// Binds to `host`, or to the fallback in the settings if another program has the port on `host`.
+pub(super) fn bind(host: &str, port: u16, settings: &SocketSettings) -> io::Result<Bound> {
+    let fallback = match (bind_host(host, port, settings), &settings.fallback_host) {
+        (Err(error), Some(fallback)) if is_in_use(&error) => fallback,
+        (result, _) => return result,
+    };
+    // A predecessor that has both may end at any moment, so only a failure after this one counts.
+    drop(bind_host(fallback, port, settings)?);
+    bind_host(host, port, settings)
+        .or_else(|_| Ok(Bound { has_fallen_back: true, ..bind_host(fallback, port, settings)? }))
 }
 
 /// Binds to the first of the host's addresses that this computer has. A name for both loopback
 /// addresses gets both: Java connects to 127.0.0.1, and other clients may try only `::1`.
-pub(super) fn bind(host: &str, port: u16, settings: &SocketSettings) -> io::Result<Bound> {
+fn bind_host(host: &str, port: u16, settings: &SocketSettings) -> io::Result<Bound> {
     let is_dual_stack = host.is_empty() || (host == ANY_IPV4 && !settings.ipv4_only);
     let addresses: Vec<SocketAddr> =
         if is_dual_stack && settings.private.is_some() && !os::can_find_routes() {
@@ -55,7 +69,7 @@ pub(super) fn bind(host: &str, port: u16, settings: &SocketSettings) -> io::Resu
         true => split_by_family(first, address, settings)?,
         false => vec![first],
     };
-    let mut bound = Bound { address, sockets, is_ipv6_taken: false };
+    let mut bound = Bound { address, sockets, is_ipv6_taken: false, has_fallen_back: false };
     let names_both =
         address.ip().is_loopback() && addresses.iter().any(|it| it.ip() == Ipv6Addr::LOCALHOST);
     let adds_loopback = settings.adds_loopback && !address.ip().is_unspecified();
@@ -277,6 +291,25 @@ mod tests {
             let address = socket.local_addr().unwrap();
             assert!(os::can_find_routes() || address.ip().is_loopback(), "{address}");
         }
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_listener_falls_back_only_if_its_port_is_taken_on_another_address() {
+        let fallback_host = Some("127.0.0.1".to_owned());
+        let settings = SocketSettings { fallback_host, ..SocketSettings::default() };
+        let free = bind("", 0, &settings).unwrap();
+        assert!(free.address.ip().is_unspecified() && !free.has_fallen_back);
+
+        // The sockets of `free` do not listen. They only keep other tests from getting the port.
+        let port = free.address.port();
+        let _elsewhere = TcpListener::bind(("127.0.0.2", port)).unwrap();
+        assert!(is_port_taken("", port));
+        let bound = bind("", port, &settings).unwrap();
+        assert!(bound.address.ip() == Ipv4Addr::LOCALHOST && bound.has_fallen_back);
+
+        let _on_loopback = TcpListener::bind(("127.0.0.1", port)).unwrap();
+        assert!(bind("", port, &settings).is_err_and(|error| is_in_use(&error)));
     }
 
     #[test]

@@ -51,6 +51,9 @@ pub struct SocketSettings {
     pub private: Option<&'static str>,
     /// A listener on one address also binds `127.0.0.1` and `::1`.
     pub adds_loopback: bool,
+    /// A listener that has all addresses only for the sake of containers binds this host instead if another
+    /// program has the port on one of them.
+    pub fallback_host: Option<String>,
 }
 
 /// A listener's address cannot be bound.
@@ -121,8 +124,15 @@ impl Listener {
             BindError { name, host, port, reason }
         };
         let bind = || binding::bind(host, port, &settings);
-        let Bound { mut address, mut sockets, is_ipv6_taken } =
+        let Bound { mut address, mut sockets, is_ipv6_taken, has_fallen_back } =
             if settings.is_optional { bind() } else { once_free(bind) }.map_err(failed)?;
+        if has_fallen_back {
+            warn!(
+                "Containers cannot reach listener {} at {address}, because another program has \
+                 that port on another address",
+                info.name
+            );
+        }
         if is_ipv6_taken {
             let name = &info.name;
             let port = address.port();

@@ -56,6 +56,7 @@ fn bind_one(
         is_optional: false,
         private: config.advice_if_private(&endpoint.listener),
         adds_loopback: config.is_opened_by_flag(&endpoint.listener),
+        fallback_host: config.fallback_host(&endpoint.listener),
         ipv4_only: shares_port && endpoint.port != 0,
         backlog: config.get(keys::SOCKET_LISTEN_BACKLOG_SIZE),
         send_buffer: given_size(config, keys::SOCKET_SEND_BUFFER_BYTES),

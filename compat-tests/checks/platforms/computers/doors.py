@@ -169,7 +169,15 @@ def a_container_reaches_every_node_of_a_cluster(computer: Computer) -> None:
         same(sorted(map(int, beyond_loopback)), [8081, 8082, 8083, 9092, 9093, 9094])
 
 
+def a_port_that_is_taken_on_another_address_leaves_loopback(computer: Computer) -> None:
+    add_bridge()
+    with socket.create_server((BRIDGE, KAFKA)), socket.create_server((BRIDGE, SASL_SSL)), socket.create_server((BRIDGE, REGISTRY)):
+        computer.run("ottla run --schema-registry --sasl-ssl app:secret -- curl -fsS -u app:secret http://127.0.0.1:8081/subjects")
+        with computer.serving("ottla cluster --dev --schema-registry"):
+            same(status(computer, "", "http://127.0.0.1:8081/subjects", "--retry 20"), 200)
+
+
 STEPS = [the_image_starts_with_the_stores_of_keytool, beside_a_password_only_its_listener_is_opened, a_broker_on_one_address_still_serves_localhost,
          a_listener_on_loopback_does_not_open_the_http_port, an_acl_denies_an_address_in_any_spelling, a_sidecar_does_not_make_a_stranger_local,
          a_refused_host_is_in_the_hints, a_container_over_ipv6_is_told_the_address_that_it_used, a_container_reaches_the_broker_of_a_test,
-         a_container_reaches_every_node_of_a_cluster]
+         a_container_reaches_every_node_of_a_cluster, a_port_that_is_taken_on_another_address_leaves_loopback]
