@@ -25,7 +25,7 @@ const MAX_PRODUCERS: usize = 1000;
 pub struct AnnouncedOffsets(Mutex<HashMap<ProducerId, Weak<AtomicBool>>>);
 
 impl AnnouncedOffsets {
-    /// Notes a successful AddOffsetsToTxn. Call it only if this broker coordinates the group.
+    /// Notes a successful AddOffsetsToTxn. Call it only if this broker will learn that the offsets have arrived.
     pub fn announce(&self, producer: ProducerId, connection: &ConnectionInfo) {
         if !connection.is_librdkafka() {
             return;
@@ -41,7 +41,7 @@ impl AnnouncedOffsets {
         }
     }
 
-    /// Notes a TxnOffsetCommit, whatever its result.
+    /// Notes a TxnOffsetCommit, its verification by another broker, or an EndTxn, whatever the result.
     pub fn arrive(&self, producer: ProducerId) {
         let announced = self.0.lock().remove(&producer);
         if let Some(owes_request) = announced.and_then(|it| it.upgrade()) {

@@ -3,6 +3,7 @@
 //! Clients send it up to version 3. Later versions are sent by brokers: they contain several
 //! transactions, and can also check whether partitions were added (KIP-890).
 
+use ottla_coordinator::GROUP_TOPIC;
 use ottla_coordinator::transaction::command::{
     AddPartitions, TransactionalProducer, VerifyPartitions,
 };
@@ -16,7 +17,7 @@ use ottla_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnTopicResult,
 };
 use ottla_security::acl::Operation;
-use ottla_types::TopicPartition;
+use ottla_types::{ProducerId, TopicPartition};
 
 use super::gather::gather;
 use super::producer;
@@ -45,6 +46,10 @@ pub async fn handle(
     }
     let added = gather((0..request.transactions.len()).collect(), |index: usize| {
         let transaction = &request.transactions[index];
+        // A group's coordinator asks because the producer's offsets have arrived there.
+        if transaction.topics.iter().any(|topic| &*topic.name == GROUP_TOPIC) {
+            context.broker.announced_offsets.arrive(ProducerId(transaction.producer_id));
+        }
         let who = producer(
             &transaction.transactional_id,
             transaction.producer_id,

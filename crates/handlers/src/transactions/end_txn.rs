@@ -6,6 +6,7 @@ use ottla_coordinator::transaction::state::ProducerIdAndEpoch;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::end_txn_request::EndTxnRequest;
 use ottla_protocol::messages::end_txn_response::EndTxnResponse;
+use ottla_types::ProducerId;
 
 use super::producer;
 use crate::RequestContext;
@@ -17,6 +18,8 @@ const EPOCH_BUMP_FROM: i16 = 5;
 
 /// Handles EndTxn.
 pub async fn handle(context: &RequestContext<'_>, request: EndTxnRequest) -> EndTxnResponse {
+    // A producer that ends its transaction has given up any offsets that have not arrived.
+    context.broker.announced_offsets.arrive(ProducerId(request.producer_id));
     match end(context, &request).await {
         Ok(producer) => EndTxnResponse {
             producer_id: producer.id.0,
