@@ -7,7 +7,7 @@
 //!
 //! | To do this | use |
 //! |---|---|
-//! | write records to a topic | [`write`] |
+//! | write records to a topic | [`mod@write`] |
 //! | copy records from one topic to another | [`copy`] |
 
 pub mod copy;

@@ -252,7 +252,7 @@ impl LogStore {
     }
 
     /// Checks the identity of locked directories, and loads no logs. The `added` directories need not be
-    /// formatted, and get an id that stays in memory until [`LogDirectory::store_identity`].
+    /// formatted, and get an id that stays in memory until the caller stores it.
     pub fn open_locked(
         options: StoreOptions,
         locks: DirectoryLocks,
