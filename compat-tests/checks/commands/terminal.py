@@ -24,7 +24,7 @@ SASL_HANDSHAKE = 17
 
 def the_help_begins_with_daily_commands_and_lacks_none(binary: Path) -> None:
     text = Terminal(binary, "--help").wait()
-    expect(r"Examples:\n(  .*ottla.*\n){3}\nEveryday commands:\n  produce .*\n  consume .*\n  topics ", text)
+    expect(r"Examples:\n(  .*ottla.*\n){3}\nEveryday commands:\n  produce .*\n  consume .*\n  copy .*\n  topics ", text)
     refute(r".{101}|\x1b", text)
     expect(r"\x1b\[", Terminal(binary, "--help", TERM="xterm").wait())
     refute(r"\x1b", Terminal(binary, "--help", TERM="xterm", NO_COLOR="1").wait() + software.sh([binary, "--help"], env={"TERM": "xterm"}))
@@ -246,7 +246,7 @@ def a_copy_fits_its_new_topic_and_says_how(binary: Path) -> None:
     old = '{"key": "k", "value": "v", "partition": 4, "timestamp": 1600000000000}\n' * 2
     with local_broker(binary) as broker:
         told = broker.run("produce copy --json", old).stderr
-        expect(r"\AWriting to copy at .*\nCreated.*\nSet retention.ms=-1 .*\nGave copy 5 partitions .*\n\Z", told)
+        expect(r"\AWriting to copy at .*\nCreated.*\nGave copy 5 partitions .*\nSet retention.ms=-1 .*\n\Z", told)
         expect("PartitionCount: 5.*retention.ms=-1", broker.run("topics describe copy").stdout)
         same(broker.run("consume copy -e").stdout, "v\nv\n")
         broker.run("topics create existing")
