@@ -233,7 +233,7 @@ def large_records_take_little_memory(desk):
         # Without escapes, so that it fits into a form.
         form = f"name=large&record={record}" + f"&subject={subject}" * bool(subject)
         response = desk.run("curl", "-sS", "-H", "ottla-view: 1", "--data-binary", "@-", f"{desk.page}/api/produce", data=form.encode())
-        expect("more than 1000000 bytes", response.stdout.decode())
+        expect("Nothing was written: the record takes", response.stdout.decode())
         by_page = peak_bytes(pid) - before
         command = [desk.broker.binary, "produce", "large", "--json", *["--subject", subject] * bool(subject)]
         with subprocess.Popen(command, env=desk.environment, stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:

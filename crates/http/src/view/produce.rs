@@ -280,7 +280,11 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
         collects_refusals: true,
         ..parsed::<Schemas>(fields)?.options(source)?
     };
-    let mut producer = producer(source, &topic.name, !form.check)?;
+    // With this limit, the plan builds no tree of a JSON document that a form cannot have anyway.
+    let max_request_size = ProducerSettings::default().max_request_size;
+    let settings =
+        ProducerSettings { is_idempotent: !form.check, max_request_size, ..producer_settings() };
+    let mut producer = Producer::new(source.client.fork(), &topic.name, settings)?;
     let mut plan = plan(source, &mut producer, &topic.name, options)?;
     let partition = form.check_all(&mut plan, &mut producer, &records)?;
     let doubts = doubts(&mut plan);
