@@ -187,14 +187,14 @@ def a_group_whose_offsets_exceed_one_batch_is_loaded(directory: Path, binary: Pa
     same((directory / "wide-copy/offsets.csv").read_text(), (folder / "offsets.csv").read_text(), "the committed offsets")
 
 
-def data_that_no_seed_has_filled_is_refused(directory: Path, binary: Path) -> None:
+def data_that_no_seed_has_filled_is_never_replaced(directory: Path, binary: Path) -> None:
     with Seeded(directory, binary, 1, "ottla.seed.dir=").start() as cluster:
         cluster.tool("produce orders", "mine\n")
         node = cluster.nodes[0].configure(cluster.setting)
         node.stop()
         expect("is known to come from a seed folder", tool(binary, node.properties, "--reseed", code=1).stdout)
         node.start()
-        expect("The cluster already had topics, and differs from the seed folder", last_start(node))
+        expect("Added the topics events, large, users, zone", last_start(node))
         same((cluster.values("orders"), cluster.values("zone")), (["mine"], ["last"]), "the records")
         node.stop()
         expect("is known to come from a seed folder", tool(binary, node.properties, "--reseed", code=1).stdout)
@@ -342,7 +342,7 @@ def apache_kafka_opens_the_directory_and_keeps_the_memory(directory: Path, binar
 
 STEPS = [a_start_names_what_differs_and_the_option_loads_it, a_reload_equals_a_first_load, a_mistake_leaves_all_as_it_was,
          a_reload_prints_three_lines_and_says_to_restart_clients, a_reload_frees_the_old_data_before_it_writes_the_new,
-         a_group_whose_offsets_exceed_one_batch_is_loaded, data_that_no_seed_has_filled_is_refused, a_reset_keeps_the_memory_true,
+         a_group_whose_offsets_exceed_one_batch_is_loaded, data_that_no_seed_has_filled_is_never_replaced, a_reset_keeps_the_memory_true,
          a_reset_is_no_load, a_killed_reload_begins_again, kills_at_any_moment_end_in_the_new_folder,
          only_all_brokers_together_reload, the_commands_take_the_flag, thousands_of_topics_are_remembered,
          apache_kafka_opens_the_directory_and_keeps_the_memory]
