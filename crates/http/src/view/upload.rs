@@ -63,6 +63,7 @@ struct State {
     lines: u32,
     items: u32,
     records: u32,
+    empty_lines: u32,
     /// In base64.
     unread: String,
     survey: Survey,
@@ -139,17 +140,22 @@ pub fn upload(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
         plan,
         producer,
         order: OrderCheck::default(),
+        empty_lines: state.empty_lines,
         deadline: source.broker.parts.clock.monotonic() + TIME_LIMIT,
         response: Response { read: state.records as usize, ..Response::default() },
     };
     let counts = Counts { lines: state.lines as usize, items: state.items as usize };
     let result = upload.read(counts, data);
-    let Upload { mut plan, mut producer, mut response, .. } = upload;
+    let Upload { mut plan, mut producer, mut response, empty_lines, .. } = upload;
     if form.check && matches!(result, Ok(None)) {
         plan.decide(&mut producer, true)?;
         response.survey = Some(json!(plan.take_survey(&producer)).to_string());
     }
     (response.doubts, response.choices) = (doubts(&mut plan), choices(&mut plan));
+    if empty_lines > 0 && matches!(result, Ok(None)) {
+        let plural = if empty_lines == 1 { " is" } else { "s are" };
+        response.choices.push(format!("{empty_lines} empty line{plural} skipped."));
+    }
     response.delivery = flush(producer)?;
     match result {
         Ok(state) => response.state = state.map(|state| json!(state).to_string()),
@@ -167,6 +173,7 @@ struct Upload<'u, 's> {
     plan: WritePlan<'s>,
     producer: Producer<i64>,
     order: OrderCheck,
+    empty_lines: u32,
     deadline: Duration,
     response: Response,
 }
@@ -203,7 +210,8 @@ impl Upload<'_, '_> {
         let [lines, items, records] =
             [counts.lines, counts.items, self.response.read].map(|it| it as u32);
         let survey = self.plan.take_survey(&self.producer);
-        Ok(State { lines, items, records, unread: URL_SAFE.encode(unread), survey })
+        let empty_lines = self.empty_lines;
+        Ok(State { lines, items, records, empty_lines, unread: URL_SAFE.encode(unread), survey })
     }
 
     fn take(&mut self, Item { place, text, schema }: Item<'_>) -> Result<(), ReadError> {
@@ -223,7 +231,7 @@ impl Upload<'_, '_> {
             (Format::Documents, _) => self.write(&without_blanks(text), place),
             _ => match is_value(text, place) {
                 Ok(true) => self.write(text, place),
-                skipped => skipped.map(drop),
+                skipped => skipped.map(|_| self.empty_lines = self.empty_lines.saturating_add(1)),
             },
         };
         written.map_err(|reason| place.error(reason))

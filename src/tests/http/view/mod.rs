@@ -213,6 +213,20 @@ fn post(node: &Node, headers: &str, change: &str, form: &str) -> String {
 }
 
 #[test]
+fn an_upload_counts_the_empty_lines_that_it_skips() {
+    let node = node_with(&[("ottla.http.view.write.enable", "true")]);
+    assert_eq!(post(&node, OWN, "create-topic", "name=numbers"), "200");
+    // The data is the lines "a", "" and "b".
+    let form = "name=numbers&format=lines&check=true&data=YQoKYgo%3D";
+    let rest = format!("{OWN}\r\nContent-Length: {}\r\n\r\n{form}&", form.len() + 5);
+    let answer = ask_with(&node, "POST /api/upload", &rest);
+    assert!(
+        answer.contains(r#""read":2"#) && answer.contains("1 empty line is skipped."),
+        "{answer}"
+    );
+}
+
+#[test]
 fn changes_must_be_switched_on_and_come_from_the_page() {
     assert_eq!(post(&node(), OWN, "create-topic", "name=numbers"), "403");
     let node = node_with(&[("ottla.http.view.write.enable", "true")]);
