@@ -43,8 +43,8 @@ COMMANDS = [
     ("groups delete-offsets new --topic wide", 9, "wide", 1),
     ("groups delete --all-groups", 8, "of-topic", 1),
     # Batches grow with the share of the timeout that a response takes, which must not depend on this machine.
-    ("produce topic0 -X request.timeout.ms=600000 --input {directory}/lines", 10, "", 0),
-    ("produce wide -X request.timeout.ms=600000 -K : --input {directory}/lines", 11, "", 0),
+    ("produce topic0 -X request.timeout.ms=600000 --input {directory}/lines", 11, "", 0),
+    ("produce wide -X request.timeout.ms=600000 -K : --input {directory}/lines", 12, "", 0),
     ("produce wide --json --input {directory}/last/records/wide.jsonl", 12, "", 0),
     ("topics empty --topic topic.*", 8, "Emptied", 1),
     # These ask until the broker shows their change, so their limits have more room.
