@@ -103,7 +103,8 @@ fn a_killed_test_leaves_no_process_of_the_service_but_those_of_the_user() {
             .unwrap()
             .success()
     );
-    let mut test = command.stderr(Stdio::null()).spawn().unwrap();
+    // The portable form cannot find a process that has left its group.
+    let mut test = command.env_remove("OTTLA_PORTABLE").stderr(Stdio::null()).spawn().unwrap();
     let mut alive = fs::File::open(path("alive")).unwrap();
     test.kill().unwrap();
     test.wait().unwrap();

@@ -296,6 +296,10 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")]
     fn a_listener_falls_back_only_if_its_port_is_taken_on_another_address() {
+        // The portable form takes a port on any address for a conflict, and its containers need no fallback.
+        if !os::refuses_overlapping_binds() {
+            return;
+        }
         let fallback_host = Some("127.0.0.1".to_owned());
         let settings = SocketSettings { fallback_host, ..SocketSettings::default() };
         let free = bind("", 0, &settings).unwrap();
