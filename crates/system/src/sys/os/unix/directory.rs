@@ -20,7 +20,7 @@ impl Directory {
         Ok(Self(open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?))
     }
 
-    /// Opens or creates a file below it.
+    /// Opens or creates a file below this directory.
     pub fn open_file(&self, name: &Path, how: Open) -> io::Result<File> {
         let flags = match how {
             Open::Read => OFlags::RDONLY,
@@ -32,17 +32,17 @@ impl Directory {
         Ok(retry_on_intr(|| openat(&self.0, name, flags | OFlags::CLOEXEC, mode))?.into())
     }
 
-    /// Creates one directory below it.
+    /// Creates one directory below this directory.
     pub fn create_dir(&self, name: &Path) -> io::Result<()> {
         Ok(mkdirat(&self.0, name, Mode::from_raw_mode(0o777))?)
     }
 
-    /// Removes a file below it.
+    /// Removes a file below this directory.
     pub fn remove_file(&self, name: &Path) -> io::Result<()> {
         Ok(unlinkat(&self.0, name, AtFlags::empty())?)
     }
 
-    /// Gives a file or directory below it a name below `target`.
+    /// Gives a file or directory below this directory a name below `target`.
     pub fn rename(&self, name: &Path, target: &Self, new_name: &Path) -> io::Result<()> {
         Ok(renameat(&self.0, name, &target.0, new_name)?)
     }

@@ -103,12 +103,12 @@ impl LockHolder {
 pub struct WakeUps(unix::Signal);
 
 impl WakeUps {
-    /// Receives them from now on.
+    /// Starts to receive the signal that [`LockHolder::wake`] sends.
     pub fn listen() -> io::Result<Self> {
         unix::signal(SignalKind::from_raw(WAKE.as_raw())).map(Self)
     }
 
-    /// Waits for the next one. It can also return without one.
+    /// Waits for the next call of [`LockHolder::wake`], but can also return without one.
     pub async fn wait(&mut self) {
         self.0.recv().await;
     }

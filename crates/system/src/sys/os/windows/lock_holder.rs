@@ -33,16 +33,17 @@ impl LockHolder {
         }
     }
 
+    /// Returns `None`, because Windows does not say which process holds a lock.
     pub fn process(&self) -> Option<u32> {
         None
     }
 
-    /// Only a request to stop would tell.
+    /// Returns false, because Windows does not say which program holds a lock.
     pub fn is_ottla(&self) -> bool {
         false
     }
 
-    /// A broker wakes up by itself.
+    /// Does nothing, because [`WakeUps::wait`] returns by itself on Windows.
     pub fn wake(&self) -> io::Result<()> {
         Ok(())
     }
@@ -64,6 +65,7 @@ impl LockHolder {
     }
 }
 
+/// A timer that stands in for [`LockHolder::wake`], because Windows has no signals.
 #[derive(Debug)]
 pub struct WakeUps;
 
