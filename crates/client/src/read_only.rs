@@ -1,7 +1,7 @@
 //! Decides which requests a read-only client may send. `[P]`
 //!
-//! Every request of a client passes [`check`] on its way to the socket. Only the listed APIs are allowed,
-//! so an API that is added later counts as a change.
+//! Every request of a client passes [`check`] on its way to the socket. It allows the APIs that it lists,
+//! and those that list or describe something. Any other API counts as a change.
 
 use bytes::Bytes;
 use ottla_protocol::apis::Api;
