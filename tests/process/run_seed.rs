@@ -45,6 +45,13 @@ fn a_used_data_directory_must_have_the_seed() {
 }
 
 #[test]
+fn the_command_is_told_its_registry() {
+    let script = r#"test "$SCHEMA_REGISTRY_URL" = "$OTTLA_SCHEMA_REGISTRY"
+                    $o schemas list --json --schema-registry "$APP_REGISTRY""#;
+    assert_eq!(Project::new().run("--registry-env=APP_REGISTRY", script).0, "[]\n");
+}
+
+#[test]
 fn a_seed_loads_although_a_doc_string_is_not_utf_8() {
     let project = Project::new();
     project.write("seed/topics.txt", "a:1\n");

@@ -36,6 +36,9 @@ pub struct Options {
     /// Also serve a schema registry, usually on port 8081.
     #[arg(long)]
     schema_registry: bool,
+    /// Serve a schema registry, and also set this variable to its URL; may be repeated.
+    #[arg(long = "registry-env", value_name = "NAME", value_parser = variable_name)]
+    pub registry_variables: Vec<String>,
     #[command(flatten)]
     listeners: AddedListeners,
     /// Replace a Spring Boot application's truststore and credentials with the ones for --sasl-ssl.
@@ -125,7 +128,9 @@ impl Options {
             (keys::OTTLA_HTTP_LISTENER.name, "127.0.0.1:0".to_owned()),
             (keys::OTTLA_FAULTS_ENABLE.name, "true".to_owned()),
         ];
-        let has_registry = self.schema_registry || self.seed_folder().is_some_and(has_schemas);
+        let has_registry = self.schema_registry
+            || !self.registry_variables.is_empty()
+            || self.seed_folder().is_some_and(has_schemas);
         all.extend(has_registry.then(|| (REGISTRY, address(REGISTRY_PORT))));
         // Addresses that the user has chosen stay as they are.
         if port != 0 && self.given(LISTENERS).is_none() {
@@ -145,6 +150,7 @@ impl Options {
             ("--breakpoints", self.mode.breakpoints, keys::OTTLA_BREAKPOINTS_ENABLE.name),
             ("--reseed", self.mode.reseed, keys::OTTLA_SEED_RELOAD_ENABLE.name),
             ("--schema-registry", self.schema_registry, REGISTRY),
+            ("--registry-env", !self.registry_variables.is_empty(), REGISTRY),
         ];
         refuse_cancelled_flags(&flags, &self.overrides)?;
         let [log_dirs, log_dir] = [keys::LOG_DIRS.name, keys::LOG_DIR.name];

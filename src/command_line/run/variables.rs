@@ -19,8 +19,9 @@ const SERVERS: [&str; 4] = [
     "SPRING_KAFKA_BOOTSTRAPSERVERS",
 ];
 
-const REGISTRY: [&str; 3] = [
+const REGISTRY: [&str; 4] = [
     "OTTLA_SCHEMA_REGISTRY",
+    "SCHEMA_REGISTRY_URL",
     "SPRING_KAFKA_PROPERTIES_SCHEMA_REGISTRY_URL",
     // Quarkus.
     "MP_MESSAGING_CONNECTOR_SMALLRYE_KAFKA_SCHEMA_REGISTRY_URL",
@@ -39,6 +40,7 @@ pub fn for_command(
     all.push((HTTP, http.unwrap_or_default()));
     if let Some(url) = &ready.schema_registry {
         all.extend(REGISTRY.map(|name| (name, url.as_str())));
+        all.extend(options.registry_variables.iter().map(|name| (name.as_str(), url.as_str())));
     }
     let mut all = Vec::from_iter(all.into_iter().map(|(name, value)| (name.into(), value.into())));
     if let Some(listener) = &ready.sasl_ssl {
