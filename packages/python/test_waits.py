@@ -231,3 +231,24 @@ def test_a_secured_broker_tells_a_stranger_nothing(start: Any) -> None:
                 with pytest.raises(ottla.FaultError) as refusal:
                     getattr(ottla.Faults(secured.url, login=login), method)(*arguments)
                 assert refusal.value.status == status
+
+
+def test_a_marker_finds_the_dead_letter_that_a_wait_for_the_commit_misses() -> None:
+    """The manual's recipe for asserting that there is no dead letter."""
+    with ottla.broker_with_faults(topics=["orders:3", "orders-dlq:3"]) as broker:
+        producer = Producer({"bootstrap.servers": broker.bootstrap_servers})
+        consumer = Consumer({"bootstrap.servers": broker.bootstrap_servers, "group.id": "billing", "auto.offset.reset": "earliest",
+                             "auto.commit.interval.ms": 10})
+        consumer.subscribe(["orders"])
+        producer.produce("orders", key="c1", value='{"total": 120}')
+        producer.flush(30)
+        order = consumer.poll(60)
+        broker.wait_for_commit("billing")
+        assert broker.records("orders-dlq") == []
+
+        producer.produce("orders", key="c1", value="marker")
+        for rejected in order, consumer.poll(60):
+            producer.produce("orders-dlq", key=rejected.key(), value=rejected.value())
+        broker.records("orders-dlq", search="marker", count=1)
+        assert [letter.value for letter in broker.records("orders-dlq")] == ['{"total": 120}', "marker"]
+        consumer.close()
