@@ -44,13 +44,24 @@ func (b *Broker) RunCompaction(t testing.TB, topic string) {
 // Reset deletes all records, groups, rules and recent requests. Only the topics at start remain.
 func (b *Broker) Reset(t testing.TB) {
 	t.Helper()
-	b.mustCall(t, http.MethodPost, "actions/reset", fields{}, nil)
+	b.reset(t, fields{})
 }
 
 // ResetKeepingTopics is the reset for clients that stay alive: all topics keep their ids and offsets, and lose only their records.
 func (b *Broker) ResetKeepingTopics(t testing.TB) {
 	t.Helper()
-	b.mustCall(t, http.MethodPost, "actions/reset", fields{"keep_topics": true}, nil)
+	b.reset(t, fields{"keep_topics": true})
+}
+
+// reset judges the rules first, because a reset removes them.
+func (b *Broker) reset(t testing.TB, body fields) {
+	t.Helper()
+	var unfired struct{ Rules []ruleState }
+	b.mustCall(t, http.MethodGet, "unfired", nil, &unfired)
+	for _, rule := range unfired.Rules {
+		rule.failIfUnfired(t)
+	}
+	b.mustCall(t, http.MethodPost, "actions/reset", body, nil)
 }
 
 // MoveLeader makes another in-sync replica the leader, and returns its id.

@@ -35,6 +35,10 @@ func (r *fatalRecorder) Fatalf(format string, arguments ...any) {
 	runtime.Goexit()
 }
 
+func (r *fatalRecorder) Errorf(format string, arguments ...any) {
+	r.message = fmt.Sprintf(format, arguments...)
+}
+
 func failsWith(t testing.TB, text string, call func(testing.TB)) {
 	t.Helper()
 	recorder := &fatalRecorder{TB: t}
@@ -107,16 +111,30 @@ func TestRulesAndBrokersEndWithTheirTest(t *testing.T) {
 	var broker *Broker
 	t.Run("broker", func(t *testing.T) {
 		broker = Start(t)
-		t.Run("rule", func(t *testing.T) { broker.Disconnect(t, "TxnOffsetCommit", Group("readers"), TransactionalID("bank")) })
+		t.Run("rule", func(t *testing.T) {
+			broker.Disconnect(t, "TxnOffsetCommit", Group("readers"), TransactionalID("bank"), Optional())
+		})
 		var listed struct{ Rules []any }
 		broker.mustCall(t, "GET", "rules", nil, &listed)
 		equal(t, listed.Rules, []any{})
-		rule := broker.Disconnect(t, "Fetch")
+		rule := broker.Disconnect(t, "Fetch", Optional())
 		broker.Reset(t)
 		failsWith(t, "404", func(t testing.TB) { rule.Hits(t) })
 	})
 	equal(t, broker.cmd.ProcessState.ExitCode(), 0)
 	equal(t, exists(broker.addresses.Directory), false)
+}
+
+func TestARuleThatNeverFiredFailsItsTest(t *testing.T) {
+	broker := Start(t, WithTopics("orders"))
+	var recorder *fatalRecorder
+	t.Run("cleanup", func(t *testing.T) {
+		recorder = &fatalRecorder{TB: t}
+		broker.Disconnect(recorder, "Produce", Topic("order"))
+	})
+	equal(t, strings.Contains(recorder.message, `never fired. There is no topic "order"`), true)
+	broker.Disconnect(t, "OffsetCommit", Group("biling"))
+	failsWith(t, `no group "biling"`, broker.Reset)
 }
 
 func TestRefusalsNameTheCause(t *testing.T) {
@@ -182,11 +200,12 @@ func (r *logRecorder) Log(arguments ...any) {
 	r.messages = append(r.messages, fmt.Sprint(arguments...))
 }
 
-func TestAMistypedSettingIsLogged(t *testing.T) {
+func TestAMistypedSettingIsRefusedAndAForeignOneIsLogged(t *testing.T) {
+	failsWith(t, "Did you mean num.partitions?", func(t testing.TB) { Start(t, WithSetting("num.partitons", 3)) })
 	recorder := &logRecorder{TB: t}
-	Start(recorder, WithSetting(`num.partitons "Ж" %OS%`, 3))
+	Start(recorder, WithSetting(`vendor.license "Ж" %OS%`, 3))
 	equal(t, len(recorder.messages), 1)
-	equal(t, strings.Contains(recorder.messages[0], `num.partitons \"Ж\" %OS%`), true)
+	equal(t, strings.Contains(recorder.messages[0], `vendor.license \"Ж\" %OS%`), true)
 }
 
 func TestAFailedStartSaysWhy(t *testing.T) {

@@ -174,7 +174,7 @@ func TestASecuredBrokerNeedsALogin(t *testing.T) {
 	token := encode([]byte(`{"alg":"none"}`)) + "." + encode([]byte(`{"sub":"admin","iat":1,"exp":9999999999}`)) + "."
 	for _, credentials := range []Credentials{{User: "admin", Password: "secret"}, {Token: token}} {
 		broker.LogIn(credentials)
-		equal(t, broker.Disconnect(t, "Fetch").Hits(t), 0)
+		equal(t, broker.Disconnect(t, "Fetch", Optional()).Hits(t), 0)
 		matches(t, refusal, broker.report(&window{}))
 	}
 }
@@ -196,7 +196,7 @@ func TestAClientCertificateIsALogin(t *testing.T) {
 	config := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{certificate}}
 	config.RootCAs.AppendCertsFromPEM(authority)
 	broker.LogIn(Credentials{TLS: config})
-	equal(t, broker.Disconnect(t, "Fetch").Hits(t), 0)
+	equal(t, broker.Disconnect(t, "Fetch", Optional()).Hits(t), 0)
 	equal(t, len(broker.Hints(t)), 0)
 }
 

@@ -39,6 +39,9 @@ func Probability(probability float64, seed uint64) Scope {
 	return func(rule fields) { rule["probability"], rule["seed"] = probability, seed }
 }
 
+// Optional lets the test pass although the rule never fires.
+func Optional() Scope { return func(rule fields) { rule["optional"] = true } }
+
 // Fail responds to an API, such as "Produce", with an error, such as "NOT_LEADER_OR_FOLLOWER", instead of carrying out the request.
 func (b *Broker) Fail(t testing.TB, api, errorName string, scopes ...Scope) *Rule {
 	t.Helper()
@@ -76,18 +79,32 @@ func (b *Broker) addRule(t testing.TB, body fields, scopes []Scope) *Rule {
 	}
 	rule := &Rule{broker: b}
 	b.mustCall(t, http.MethodPost, "rules", body, rule)
-	t.Cleanup(func() { rule.Remove(t) })
+	t.Cleanup(func() {
+		t.Helper()
+		rule.Remove(t)
+	})
 	return rule
 }
 
-// Rule is a rule in the broker. It ends with the test that added it.
+// Rule is a rule in the broker. It ends with the test that added it, and fails that test if it has never fired and is not [Optional].
 type Rule struct {
 	ID     int
 	broker *Broker
 	final  *ruleState
 }
 
-type ruleState struct{ Hits int }
+type ruleState struct {
+	Hits    int
+	Unfired string
+}
+
+// failIfUnfired leaves a test alone that has failed or is skipped, since that can be why the rule has not fired.
+func (s ruleState) failIfUnfired(t testing.TB) {
+	t.Helper()
+	if s.Unfired != "" && !t.Failed() && !t.Skipped() {
+		t.Errorf("ottla: %s", s.Unfired)
+	}
+}
 
 // Hits returns how often the rule has fired; after its removal, the final count.
 func (r *Rule) Hits(t testing.TB) int {
@@ -115,5 +132,8 @@ func (r *Rule) Remove(t testing.TB) {
 	status, err := r.broker.call(http.MethodDelete, fmt.Sprint("rules/", r.ID), nil, &r.final)
 	if err != nil && status != http.StatusNotFound && !r.broker.isStopped.Load() && !r.broker.hasDied() {
 		t.Fatalf("ottla: removing rule %d: %v", r.ID, err)
+	}
+	if err == nil {
+		r.final.failIfUnfired(t)
 	}
 }

@@ -85,7 +85,7 @@ def test_a_record_is_stored_before_its_error(ottla: str, ottla_faults: package.B
 def test_each_error_of_librdkafka_is_known_by_its_name(ottla_faults: package.Broker) -> None:
     for name, code in vars(KafkaError).items():
         if isinstance(code, int) and (code > 0 or code == KafkaError.UNKNOWN):
-            with ottla_faults.fail("EndTxn", name) as by_name, ottla_faults.fail("EndTxn", code) as by_code:
+            with ottla_faults.fail("EndTxn", name, optional=True) as by_name, ottla_faults.fail("EndTxn", code, optional=True) as by_code:
                 assert by_name._fields["error"] == by_code._fields["error"]
 
 
@@ -102,7 +102,25 @@ def test_one_node_is_slow(ottla_cluster: package.Cluster) -> None:
 @pytest.mark.parametrize("_again", [1, 2])
 def test_a_rule_ends_with_its_test(ottla_faults, _again):
     assert not ottla_faults.rules()
-    ottla_faults.disconnect("Produce")
+    ottla_faults.disconnect("Produce", optional=True)
+
+
+@pytest.mark.parametrize("start", [package.broker_with_faults, pytest.param(package.cluster, marks=needs_cluster)])
+def test_a_rule_that_never_fired_names_what_is_missing(start):
+    with pytest.raises(AssertionError, match="EndTxn.*never fired"), start(topics=["orders"]) as broker:
+        consumer = Consumer({"bootstrap.servers": broker.bootstrap_servers, "group.id": "billing"})
+        consumer.commit(offsets=[TopicPartition("orders", 0, 0)], asynchronous=False)
+        consumer.close()
+        with pytest.raises(AssertionError, match='no topic "order"; there are: orders'), broker.disconnect("Produce", topic="order"):
+            assert produce(broker.bootstrap_servers, "orders") is None
+        for remove in broker.clear_rules, broker.reset:
+            broker.disconnect("OffsetCommit", group="biling")
+            with pytest.raises(AssertionError, match='no group "biling"'):
+                remove()
+            assert not broker.rules()
+        with pytest.raises(KeyError), broker.disconnect("Produce"):
+            raise KeyError("the block's own error")
+        broker.disconnect("EndTxn")
 
 
 def test_refusals_name_the_cause(ottla_faults):

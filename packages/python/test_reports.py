@@ -74,6 +74,13 @@ def test_after_a_caught_timeout(ottla, ottla_faults):
         ottla_faults.wait_for_records("keyed", 1, timeout=0)
     assert produce(ottla, "keyed")
 
+def test_unfired(ottla_faults):
+    ottla_faults.disconnect("Produce", topic="order")
+
+def test_skipped(ottla_faults):
+    ottla_faults.disconnect("Produce")
+    pytest.skip()
+
 def test_death(ottla_faults):
     with ottla_faults.disconnect("Fetch"):
         ottla_faults._journal._process.kill()
@@ -120,7 +127,7 @@ def test_only_failing_tests_show_what_their_broker_saw(tmp_path: Path) -> None:
     shown = failures(tmp_path, SUITE, "-p", "ottla.fixture", "-o", "ottla_topics=" + "\n".join(TOPICS))
     assert "Refused" not in shown.pop("test_nothing_happens")
     expected = {"test_refusal": REFUSAL, "ERROR at setup of test_setup": REFUSAL, "test_in_block": REFUSAL, "test_after_block": REFUSAL,
-                "test_after_a_caught_timeout": REFUSAL,
+                "test_after_a_caught_timeout": REFUSAL, "test_unfired": 'never fired. There is no topic "order"',
                 "test_hint": r"\nHint: .*auto.offset.reset", "test_death": rf"its own failure[\s\S]*-\nThe broker has died \({KILLED}\).*\n\["}
     assert shown.keys() == expected.keys()
     for name, pattern in expected.items():

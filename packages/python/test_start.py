@@ -136,10 +136,12 @@ def test_a_broker_returns_with_its_port_and_data(tmp_path):
 
 
 @pytest.mark.parametrize("start", [ottla.broker, CLUSTER])
-def test_a_mistyped_setting_is_logged(caplog, start):
-    with start(num_partitons=3):
+def test_a_mistyped_setting_is_refused_and_a_foreign_one_is_logged(caplog, start):
+    with pytest.raises(RuntimeError, match="Did you mean num.partitions"), start(num_partitons=3):
+        pass
+    with start(vendor_license=3):
         [(logger, _, message)] = caplog.record_tuples
-        assert logger == "ottla" and "num.partitons" in message
+        assert logger == "ottla" and "vendor.license" in message
 
 
 @pytest.mark.parametrize("start", ["broker()", pytest.param("cluster(1)", marks=needs_cluster)])

@@ -30,6 +30,9 @@ pub struct Fixture {
     /// With --port=0, the first node serves clients at localhost:PORT. The libraries' option for a port.
     #[arg(long, value_name = "PORT", hide = true)]
     localhost_port: Option<u16>,
+    /// Only warn about an unknown key after --override, as Kafka does. The adapter for `@EmbeddedKafka` needs this.
+    #[arg(long, hide = true)]
+    ignore_unknown_settings: bool,
 }
 
 impl Fixture {

@@ -2,7 +2,8 @@
 //! cancels a flag.
 //!
 //! A properties file or a variable may have been written for Kafka and its plugins, so there an unknown key
-//! is only logged, as in Kafka. The same goes for the settings of a test, which a library passes on.
+//! is only logged, as in Kafka. The settings of a test, which a library passes on, are refused only if they
+//! resemble a known key.
 
 use clap::ArgMatches;
 use ottla_config::flags::Flags;
@@ -23,17 +24,22 @@ pub fn check(matches: &ArgMatches) -> Result<(), CommandError> {
     let has_file = matches!(matches.try_get_raw("file"), Ok(Some(_)));
     let overrides = matches.try_get_many::<(String, String)>("overrides").ok().flatten();
     let overrides = Vec::from_iter(overrides.into_iter().flatten().cloned());
-    if is_of_library || has_file || overrides.iter().all(|(key, _)| ignored::is_known(key)) {
+    let are_known = overrides.iter().all(|(key, _)| ignored::is_known(key));
+    if are_known || has_file || is_set("ignore_unknown_settings") {
         return Ok(());
     }
     // Other settings can give a key its meaning, such as the prefix of a plugin. If they are invalid, the
     // command reports that itself.
-    let sources = Sources::from_process(None, overrides);
+    let sources = match is_of_library {
+        true => Sources { overrides, ..Sources::default() },
+        false => Sources::from_process(None, overrides),
+    };
     let flags = Flags { skips_lookup: true, ..Flags::default() };
     let Ok(config) = flags.load(&sources) else {
         return Ok(());
     };
-    ignored::unknown_override(&config).map_or(Ok(()), |problem| Err(CommandError::Usage(problem)))
+    let find = if is_of_library { ignored::mistyped_override } else { ignored::unknown_override };
+    find(&config).map_or(Ok(()), |problem| Err(CommandError::Usage(problem)))
 }
 
 /// Refuses a flag whose setting an override turns off. Each entry has a flag, whether it is given, and its key.

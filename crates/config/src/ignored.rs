@@ -67,19 +67,34 @@ pub fn warnings(config: &Config) -> Vec<String> {
 
 /// Describes the first key after `--override` that no version of Kafka or Ottla has.
 pub fn unknown_override(config: &Config) -> Option<String> {
-    let (key, ..) = config.others().find(|(key, text, origin)| {
-        *origin == super::sources::OVERRIDE
-            && !kafka3::is_removed(Scope::Broker, key)
-            && of_key(config, key, text) == Some(unknown(Scope::Broker, key))
-    })?;
-    let names = table().of(Scope::Broker).map(|definition| definition.name);
-    let advice = match nearest::nearest(key, names) {
+    let (key, meant) = unknown_overrides(config).next()?;
+    let advice = match meant {
         Some(meant) => format!("Did you mean {meant}?"),
         None => "`ottla config --print` lists all settings.".to_owned(),
     };
-    // The rest of a key whose `=` was mistyped may be a secret.
-    let key = key.split([':', ' ']).next().unwrap_or(key).escape_debug();
     Some(format!("--override: the broker has no setting {key}. {advice}"))
+}
+
+/// Describes the first setting of a test that is unknown, and resembles a known one. Other unknown keys
+/// may be meant for Kafka's plugins or for another vendor's broker.
+pub fn mistyped_override(config: &Config) -> Option<String> {
+    let (key, meant) = unknown_overrides(config).find_map(|(key, meant)| Some((key, meant?)))?;
+    Some(format!("The broker has no setting {key}. Did you mean {meant}?"))
+}
+
+/// Returns the unknown keys after `--override` as they may be shown, each with the key that it resembles.
+fn unknown_overrides(config: &Config) -> impl Iterator<Item = (String, Option<&'static str>)> {
+    let all = config.others().filter(|(key, text, origin)| {
+        *origin == super::sources::OVERRIDE
+            && !kafka3::is_removed(Scope::Broker, key)
+            && of_key(config, key, text) == Some(unknown(Scope::Broker, key))
+    });
+    all.map(|(key, ..)| {
+        let names = table().of(Scope::Broker).map(|definition| definition.name);
+        // The rest of a key whose `=` was mistyped may be a secret.
+        let shown = key.split([':', ' ']).next().unwrap_or(key).escape_debug().to_string();
+        (shown, nearest::nearest(key, names))
+    })
 }
 
 /// Why a setting in the metadata log has no effect; `None` if it has one.

@@ -13,7 +13,7 @@ use hyper::{Method, StatusCode};
 use ottla_broker::BrokerParts;
 use ottla_broker::faults::json::Fields;
 use ottla_broker::faults::rule::unknown;
-use ottla_broker::faults::{FaultError, Faults, json as format};
+use ottla_broker::faults::{FaultError, Faults, json as format, unfired};
 use ottla_diagnostics::Diagnostics;
 use ottla_types::Timestamp;
 use serde_json::{Value, json};
@@ -25,9 +25,10 @@ use super::{Answer, HttpState, RequestBody, access};
 /// Maximum size of the body of a request.
 pub const MAX_BODY_BYTES: usize = 16 << 10;
 
-const ROUTES: [&str; 5] = [
+const ROUTES: [&str; 6] = [
     "/faults/rules",
     "/faults/rules/ID",
+    "/faults/unfired",
     "/faults/requests",
     "/faults/fetches",
     "/faults/actions/NAME",
@@ -180,8 +181,18 @@ async fn route(
         (_, ["rules"]) => return Err(Failure::Method("GET, POST, DELETE")),
         // GET /faults/rules/ID: Returns a rule. `hits` is how often it has fired.
         ("GET", ["rules", id]) => format::status(&faults.rule(rule_id(id)?)?),
-        // DELETE /faults/rules/ID: Removes a rule, and returns it with its final `hits`.
-        ("DELETE", ["rules", id]) => format::status(&faults.remove_rule(rule_id(id)?)?),
+        // DELETE /faults/rules/ID: Removes a rule, and returns it with its final `hits`, and with `unfired` as below.
+        ("DELETE", ["rules", id]) => {
+            unfired::status(parts, &faults.remove_rule(rule_id(id)?)?).await
+        }
+        // GET /faults/unfired: Lists the rules that have not fired and are not optional. The field `unfired` of each has a message for a failed test.
+        ("GET", ["unfired"]) => {
+            let mut rules = Vec::new();
+            for status in faults.rules().into_iter().filter(unfired::is_unfired) {
+                rules.push(unfired::status(parts, &status).await);
+            }
+            json!({ "rules": rules })
+        }
         // GET /faults/requests [after]: Lists recent requests. Add `?after=ID` to get only newer requests.
         ("GET", ["requests"]) => {
             let after = query.map_or(Some(0), |query| query.strip_prefix("after=")?.parse().ok());
@@ -196,7 +207,7 @@ async fn route(
         }
         // GET /faults/fetches: Lists the offsets that each connection has fetched from each partition.
         ("GET", ["fetches"]) => return Ok(fetches(parts)),
-        (_, ["fetches"]) => return Err(Failure::Method("GET")),
+        (_, ["fetches" | "unfired"]) => return Err(Failure::Method("GET")),
         (_, ["rules", _] | ["requests"]) => return Err(Failure::Method("GET, DELETE")),
         (
             _,

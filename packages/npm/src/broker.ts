@@ -2,8 +2,8 @@ import { type Call, type Credentials, ignoreDeath, send } from "./control";
 import { type Hint, Journal, type WaitOptions } from "./journal";
 import type { BrokerProcess } from "./process";
 import { type RecordOptions, type TopicRecord, withBytes } from "./records";
-import { Rule, type Scope } from "./rule";
-import { markOfTest, watchBroker } from "./watch";
+import { Rule, type RuleStatus, type Scope, failUnfired } from "./rule";
+import { deferUnfired, markOfTest, watchBroker } from "./watch";
 
 /** The address of the listener with SASL_SSL, and the paths of its CA and of client settings. The files end with the broker. */
 export interface SaslSsl {
@@ -51,6 +51,7 @@ export class Broker {
   readonly #journal: Journal;
   readonly #unwatch: () => Promise<void>;
   #stopped?: Promise<void>;
+  #hasAddedRules = false;
   /** @internal */
   protected readonly call: Call;
 
@@ -89,13 +90,18 @@ export class Broker {
     return { bootstrapServers: listener.bootstrap_servers, caFile: listener.ca_file, javaFile: listener.java_file, librdkafkaFile: listener.librdkafka_file };
   }
 
-  /** Stops all nodes, and removes their data. */
-  stop(): Promise<void> {
-    return (this.#stopped ??= this.#unwatch().then(this.#process.stop));
+  /** Stops all nodes, and removes their data. Then it rejects if a rule is left that never fired and is not optional. */
+  async stop(): Promise<void> {
+    const hasRules = this.#hasAddedRules;
+    this.#hasAddedRules = false;
+    // A broker that does not respond must still stop.
+    const unfired = hasRules ? await this.#unfired().catch(() => []) : [];
+    await (this.#stopped ??= this.#unwatch().then(this.#process.stop));
+    failUnfired(unfired);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    return this.stop();
+    return this.stop().catch(deferUnfired);
   }
 
   /** The hints of all nodes that respond, oldest first: since the previous test if tests report, and else since the start. */
@@ -177,8 +183,9 @@ export class Broker {
     return this.#addRule({ ...scope, api, effect: "lose_response" });
   }
 
+  /** Removes all rules. Rejects if one never fired and is not optional. */
   async clearRules(): Promise<void> {
-    await this.call("DELETE", "rules").catch(ignoreDeath);
+    await this.#removeRules(() => this.call("DELETE", "rules")).catch(ignoreDeath);
   }
 
   /** The recent requests of clients, oldest first; by default of all APIs. */
@@ -221,11 +228,23 @@ export class Broker {
    * Clients that stay alive need `keepTopics`: all topics then keep their ids and offsets, and lose only their records.
    */
   async reset(options: { keepTopics?: boolean } = {}): Promise<void> {
-    await this.call("POST", "actions/reset", options);
+    await this.#removeRules(() => this.call("POST", "actions/reset", options));
+  }
+
+  async #removeRules(remove: () => Promise<unknown>): Promise<void> {
+    const unfired = await this.#unfired();
+    await remove();
+    failUnfired(unfired);
+  }
+
+  async #unfired(): Promise<RuleStatus[]> {
+    return (await this.call<{ rules: RuleStatus[] }>("GET", "unfired")).rules;
   }
 
   async #addRule(fields: object): Promise<Rule> {
-    return new Rule(this.call, (await this.call<{ id: number }>("POST", "rules", fields)).id);
+    const { id } = await this.call<{ id: number }>("POST", "rules", fields);
+    this.#hasAddedRules = true;
+    return new Rule(this.call, id);
   }
 }
 

@@ -10,7 +10,7 @@ export default class OttlaEnvironment extends TestEnvironment {
     if (test && name === "test_started") {
       this.#ends.set(test, await watchTest(this.global));
     } else if (test && name === "test_done") {
-      const report = await this.#ends.get(test)?.(test.errors.length > 0, test.errors.flat());
+      const report = await this.#ends.get(test)?.(test.errors.length > 0, test.errors.flat()).catch((unfired: Error) => unfired.message);
       if (report) {
         test.errors.push({ message: report, stack: report });
       }

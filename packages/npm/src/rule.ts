@@ -2,6 +2,7 @@
 
 import { setTimeout } from "node:timers/promises";
 import { type Call, FaultError, ignoreDeath } from "./control";
+import { UnfiredRuleError, deferUnfired } from "./watch";
 
 /** Which requests of an API a rule applies to, and how often: by default all, always. */
 export interface Scope {
@@ -18,6 +19,22 @@ export interface Scope {
   probability?: number;
   /** With `probability`: the same seed fires on the same matching requests. */
   seed?: number;
+  /** Lets the test pass although the rule never fires. */
+  optional?: boolean;
+}
+
+/** @internal */
+export interface RuleStatus {
+  hits: number;
+  unfired?: string;
+}
+
+/** Throws if one of these rules never fired and is not optional. @internal */
+export function failUnfired(rules: RuleStatus[]): void {
+  const failures = rules.flatMap((rule) => rule.unfired ?? []);
+  if (failures.length > 0) {
+    throw new UnfiredRuleError(failures.join("\n"));
+  }
 }
 
 /** A rule in the broker. `await using` removes it at the end of the block. */
@@ -34,7 +51,7 @@ export class Rule {
 
   /** How often the rule has fired. After `remove`, the final count. */
   async hits(): Promise<number> {
-    return this.#finalHits ?? this.#call("GET");
+    return this.#finalHits ?? (await this.#call("GET")).hits;
   }
 
   /** Waits until the rule has fired so often; rejects after the timeout. */
@@ -48,10 +65,12 @@ export class Rule {
     }
   }
 
-  /** Removes the rule, unless it is gone already. */
+  /** Removes the rule, unless it is gone already. Rejects if it never fired and is not optional. */
   async remove(): Promise<void> {
     try {
-      this.#finalHits = await this.#call("DELETE");
+      const status = await this.#call("DELETE");
+      this.#finalHits = status.hits;
+      failUnfired([status]);
     } catch (error) {
       if (!(error instanceof FaultError && error.status === 404)) {
         throw error;
@@ -61,10 +80,10 @@ export class Rule {
 
   [Symbol.asyncDispose](): Promise<void> {
     // A broker that has died has no rules, and this error would hide that of the block.
-    return this.remove().catch(ignoreDeath);
+    return this.remove().catch(deferUnfired).catch(ignoreDeath);
   }
 
-  async #call(method: string): Promise<number> {
-    return (await this.#send<{ hits: number }>(method, `rules/${this.id}`)).hits;
+  #call(method: string): Promise<RuleStatus> {
+    return this.#send(method, `rules/${this.id}`);
   }
 }

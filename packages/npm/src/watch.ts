@@ -7,6 +7,25 @@ interface Test {
   /** Where the topics ended when it began. An error fails only a wait that needs them. */
   marks: Map<Journal, string[] | Error>;
   reportsOfStopped: Map<Journal, string>;
+  /** The error with which it fails at its end, unless it has failed for another reason. */
+  unfired?: Error;
+}
+
+/** A fault rule that is not optional has never fired. */
+export class UnfiredRuleError extends Error {
+  override readonly name = "UnfiredRuleError";
+}
+
+/**
+ * Throws the error again, or keeps it for the end of the running test. `await using` does not tell whether its block has thrown,
+ * and a second error would hide the first.
+ */
+export function deferUnfired(error: unknown): void {
+  const [test, ...others] = registry().tests;
+  if (!(error instanceof UnfiredRuleError) || !test || others.length > 0) {
+    throw error;
+  }
+  test.unfired ??= error;
 }
 
 interface Registry {
@@ -49,23 +68,31 @@ export function markOfTest(journal: Journal, topic: string): string | undefined 
   return found[0];
 }
 
-/** Call the result at the test's end. It resolves to the report, which is empty unless the test has failed, or if its errors have it already. */
+/**
+ * Call the result at the test's end. It resolves to the report, which is empty unless the test has failed, or if its errors have it already.
+ * It rejects if the test would pass although one of its rules never fired.
+ */
 export async function watchTest(scope?: object): Promise<(hasFailed: boolean, errors?: unknown[]) => Promise<string>> {
   const { journals, tests } = registry(scope);
   const test: Test = { windows: new Map([...journals].map((journal) => [journal, journal.window])), marks: new Map(), reportsOfStopped: new Map() };
   await Promise.all([...journals].map(async (journal) => test.marks.set(journal, await journal.markAll().catch((error: Error) => error))));
   tests.add(test);
   return async (hasFailed, errors = []) => {
-    const reports = await Promise.all([...(hasFailed ? journals : [])].map(async (each) => [each, await each.report(test.windows.get(each))] as const));
+    const needsReport = hasFailed || test.unfired !== undefined;
+    const reports = await Promise.all([...(needsReport ? journals : [])].map(async (each) => [each, await each.report(test.windows.get(each))] as const));
     tests.delete(test);
     journals.forEach((journal) => journal.advance());
-    if (!hasFailed) {
+    if (!needsReport) {
       return "";
     }
     // A concurrent test may have stopped a broker meanwhile, and closed its logs.
-    return [...new Map([...reports, ...test.reportsOfStopped])]
+    const text = [...new Map([...reports, ...test.reportsOfStopped])]
       .filter(([journal]) => !errors.some((error) => journal.isReportedBy(error)))
       .map(([journal, report]) => `${journal.title}:\n${report}`)
       .join("\n");
+    if (!hasFailed) {
+      throw new UnfiredRuleError(`${test.unfired?.message}\n\n${text}\n`);
+    }
+    return text;
   };
 }

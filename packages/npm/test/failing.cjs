@@ -46,6 +46,11 @@ module.exports = (test, beforeAll, afterEach) => {
     return shared.waitForRecords("orders", 2, { inThisTest: true, timeoutMs: 0 });
   });
 
+  test("unfired", async () => {
+    const rule = await shared.disconnect("Produce", { topic: "order" });
+    await rule[Symbol.asyncDispose]();
+  });
+
   test("killed", () => {
     shared.child.kill("SIGKILL");
     assert.fail("failure 5");

@@ -78,13 +78,20 @@ test("dev mode and a fixed port", async () => {
   await assert.rejects(startBroker({ port: 70_000 }), /65535/);
 });
 
+test("a rule that never fired names what is missing", async () => {
+  const broker = await startBroker({ topics: ["orders"] });
+  for (const remove of [(rule) => rule.remove(), (rule) => rule[Symbol.asyncDispose](), () => broker.clearRules(), () => broker.reset(), () => broker.stop()]) {
+    await assert.rejects(remove(await broker.disconnect("Produce", { topic: "order" })), /never fired. There is no topic "order"/);
+  }
+});
+
 test("refusals name the cause", async () => {
   await using broker = await startBroker();
   await assert.rejects(broker.disconnect("Produce", { subject: "a" }), { name: "FaultError", status: 400, message: /topic/ });
   for (const action of ["rebalance", "expireMember", "timeOutTransaction", "runRetention", "runCompaction"]) {
     await assert.rejects(broker[action]("absent"), { status: 404, message: /absent/ });
   }
-  const rule = await broker.disconnect("Fetch");
+  const rule = await broker.disconnect("Fetch", { optional: true });
   await broker.reset();
   await assert.rejects(rule.hits(), { status: 404 });
 });
@@ -99,12 +106,13 @@ test("nodes fail and return", NEEDS_CLUSTER, async () => {
   }
 });
 
-test("a mistyped setting gives a warning", async (t) => {
+test("a mistyped setting is refused, and a foreign one gives a warning", async (t) => {
+  await assert.rejects(startBroker({ settings: { "num.partitons": 3 } }), /Did you mean num.partitions/);
   const { mock } = t.mock.method(process, "emitWarning", () => {});
-  const broker = await startBroker({ settings: { 'num.partitons "Ж" %OS%': 3 } });
+  const broker = await startBroker({ settings: { 'vendor.license "Ж" %OS%': 3 } });
   await broker.stop();
   assert.equal(mock.callCount(), 1);
-  assert.match(mock.calls[0].arguments[0], /num.partitons \\"Ж\\" %OS%/);
+  assert.match(mock.calls[0].arguments[0], /vendor.license \\"Ж\\" %OS%/);
 });
 
 test("a failed start says why", async () => {

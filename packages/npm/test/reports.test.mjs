@@ -78,12 +78,12 @@ for (const [name, { args, ...files }] of Object.entries(SUITES)) {
     const env = { ...process.env, ...temporaryIn(cwd), NO_COLOR: "1", NODE_TEST_CONTEXT: undefined };
     const { stdout, stderr } = spawnSync(process.execPath, args, { cwd, env, encoding: "utf8", timeout: 120_000 });
     const output = stdout + stderr;
-    const reports = [...output.matchAll(/Ottla at .*\n\W*(.*)/g)].map((found) => found[1]);
-    // The test with its own broker shows two reports, and the one that waits has its report in its error.
+    const reports = [...output.matchAll(/(?<!make it optional\W*)Ottla at .*\n\W*(.*)/g)].map((found) => found[1]);
+    // The test with its own broker shows two reports, and those that wait or have an unfired rule have the report in their errors.
     const expected = [/client/i, /^Refused: .*keyed/, /^Hint: .*auto.offset.reset/, /client/i, /Refused.*own/, /^The broker has died \(SIGKILL\)/];
     assert.equal(reports.length, expected.length, output);
     expected.forEach((pattern, index) => assert.match(reports[index], pattern, output));
-    assert.match(output, /failure 1.*failure 2.*failure 3 with 1 hint.*failure 4.*Timed out after.*2 new records: it has 1.*failure 5/s);
+    assert.match(output, /failure 1.*failure 2.*failure 3 with 1 hint.*failure 4.*Timed out after.*2 new records: it has 1.*never fired. There is no topic.*make it optional\W*Ottla at.*failure 5/s);
     assert.doesNotMatch(output, /Refused: .*unseen|ECONN/);
   });
 }
@@ -126,7 +126,7 @@ for (const credentials of [{}, { login: { username: "admin", password: "secret" 
     refuse(broker, "security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", `sasl.jaas.config=${PLAIN};`);
     assert.match(await end(true), kind ? REFUSAL : /keyed.* \(refusals\)$/m);
     if (kind) {
-      assert.equal(await (await broker.disconnect("Fetch")).hits(), 0);
+      assert.equal(await (await broker.disconnect("Fetch", { optional: true })).hits(), 0);
     } else {
       await assert.rejects(broker.disconnect("Fetch"), { status: 401 });
       await assert.rejects(broker.waitForRecords("keyed", 1), { status: 401 });
@@ -147,7 +147,7 @@ test("a client certificate is a login", { skip: !CERTIFICATES && "needs CERTIFIC
     "super.users": "User:CN=client",
   };
   await using broker = await startBroker({ settings, tls: { ca, cert, key } });
-  assert.equal(await (await broker.disconnect("Fetch")).hits(), 0);
+  assert.equal(await (await broker.disconnect("Fetch", { optional: true })).hits(), 0);
   assert.deepEqual(await broker.hints(), []);
 });
 

@@ -72,7 +72,9 @@ def _start[Started: Broker](kind: type[Started], subcommand: list[str], override
         control = Faults(url, **access) if address else None
         sasl_ssl = _parse(SaslSsl, started["sasl_ssl"]) if started.get("sasl_ssl") else None
         with (journal := Journal(process, stderr, started, control, routes)):
-            yield kind(url, started["bootstrap_servers"], started.get("schema_registry"), _journal=journal, _sasl_ssl=sasl_ssl, **access)
+            running = kind(url, started["bootstrap_servers"], started.get("schema_registry"), _journal=journal, _sasl_ssl=sasl_ssl, **access)
+            yield running
+            running._check_rules()
 
 
 def _flags(seed: str | os.PathLike[str] | None, sasl_ssl: object = None) -> list[str]:

@@ -8,6 +8,9 @@ import pytest  # type: ignore[import-not-found, unused-ignore]
 from . import _journal
 from .faults import Broker
 
+# The brokers of the running test whose rules end with it.
+judged: list[Broker] = []
+
 
 def pytest_configure() -> None:
     if _journal.watched is None:
@@ -23,6 +26,14 @@ def pytest_runtest_call(item: Any) -> None:
             value._begin_test()
     for journal in _journal.watched or ():
         journal.end_set_up()
+
+
+@pytest.hookimpl(specname="pytest_runtest_call", trylast=True)  # type: ignore[untyped-decorator, unused-ignore]
+def pytest_runtest_call_for_rules() -> None:
+    """Runs after the test, unless that has raised. In a fixture's teardown, pytest would count the test as passed, beside an error."""
+    __tracebackhide__ = True
+    for broker in judged:
+        broker._check_rules()
 
 
 # The outermost wrapper, so that an expected failure is no failure any more.

@@ -31,7 +31,9 @@ class FaultError(RuntimeError):
 
 
 class Scope(TypedDict, total=False):
-    """Which requests of an API a rule applies to, and how often. By default: all, always."""
+    """Which requests of an API a rule applies to, and how often. By default: all, always.
+
+    A rule that never fires fails its test, unless it is `optional`."""
 
     topic: str
     partition: int
@@ -43,6 +45,7 @@ class Scope(TypedDict, total=False):
     times: int
     probability: float
     seed: int
+    optional: bool
 
 
 @dataclasses.dataclass(frozen=True)
@@ -88,6 +91,12 @@ def _parse[Record: (Request, Node, Hint, SaslSsl)](kind: type[Record], fields: d
     return kind(*values)
 
 
+def _fail_unfired(rules: list[dict[str, Any]]) -> None:
+    __tracebackhide__ = True
+    if failures := [rule["unfired"] for rule in rules if "unfired" in rule]:
+        raise AssertionError("\n".join(failures))
+
+
 class Rule:
     """A rule in the broker. As a context manager, it is removed at the end of the block."""
 
@@ -114,21 +123,31 @@ class Rule:
             time.sleep(0.01)
 
     def remove(self) -> None:
-        """Removes the rule, unless it is gone already."""
+        """Removes the rule, unless it is gone already. Raises `AssertionError` if it never fired and is not optional."""
+        __tracebackhide__ = True
+        _fail_unfired(self._remove())
+
+    def _remove(self) -> list[dict[str, Any]]:
+        """Returns what this call has removed."""
         try:
             self._fields = self._faults._call("DELETE", self._path)
-            self._is_removed = True
         except FaultError as error:
             if error.status != http.HTTPStatus.NOT_FOUND:
                 raise
+            return []
+        self._is_removed = True
+        return [self._fields]
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        # A broker that has died has no rules, and this error would hide that of the block.
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        __tracebackhide__ = True
+        # A broker that has died has no rules. Neither that nor an unfired rule may hide the error of the block.
         with suppress(ConnectionError):
-            self.remove()
+            removed = self._remove()
+            if error is None:
+                _fail_unfired(removed)
 
     def __repr__(self) -> str:
         return f"Rule({self._fields})"
@@ -147,6 +166,7 @@ class Faults:
         if self._url.scheme not in ("http", "https") or not self._url.netloc:
             raise ValueError(f"{url!r} is not of the form http://HOST:PORT or https://HOST:PORT")
         self._tls = tls
+        self._has_added_rules = False
         self._headers = {"Content-Type": "application/json"}
         if login:
             self._headers["Authorization"] = "Basic " + base64.b64encode(":".join(login).encode()).decode()
@@ -181,7 +201,21 @@ class Faults:
         return [Rule(self, fields) for fields in self._call("GET", "rules")["rules"]]
 
     def clear_rules(self) -> None:
+        """Removes all rules. Raises `AssertionError` if one never fired and is not optional."""
+        __tracebackhide__ = True
+        unfired = self._unfired()
         self._call("DELETE", "rules")
+        _fail_unfired(unfired)
+
+    def _unfired(self) -> list[dict[str, Any]]:
+        return list(self._call("GET", "unfired")["rules"])
+
+    def _check_rules(self) -> None:
+        """Judges the rules that this object has added, at the end of a test. A broker that has died has none."""
+        __tracebackhide__ = True
+        if self._has_added_rules:
+            with suppress(ConnectionError):
+                _fail_unfired(self._unfired())
 
     def requests(self, api: str | None = None, *, topic: str | None = None, client_id: str | None = None) -> list[Request]:
         """The recent requests of clients, oldest first."""
@@ -219,7 +253,10 @@ class Faults:
         """Deletes all records, groups, rules and recent requests. Only the topics at start remain.
 
         Clients that stay alive need `keep_topics`: all topics then keep their ids and offsets, and lose only their records."""
+        __tracebackhide__ = True
+        unfired = self._unfired()
         self._act("reset", keep_topics=keep_topics)
+        _fail_unfired(unfired)
 
     def wait_for_assignment(self, group: str, members: int = 1, topic: str | None = None, timeout: float = 30) -> None:
         """Waits until the group has so many members and its partitions, or all of `topic`. Its consumers must be polling, as in another thread.
@@ -287,7 +324,9 @@ class Faults:
             raise
 
     def _add(self, **fields: object) -> Rule:
-        return Rule(self, self._call("POST", "rules", fields))
+        rule = Rule(self, self._call("POST", "rules", fields))
+        self._has_added_rules = True
+        return rule
 
     def _act(self, action: str, **fields: object) -> Any:
         return self._call("POST", f"actions/{action}", fields)

@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import pytest
@@ -85,16 +85,28 @@ def ottla_sasl_ssl(ottla: str) -> SaslSsl:
     return broker.sasl_ssl
 
 
+@contextmanager
+def _one_test(broker: Broker) -> Iterator[None]:
+    """Begins a test, which fails if one of its rules never fires."""
+    broker._begin_test()
+    _sections.judged.append(broker)
+    try:
+        yield
+    finally:
+        _sections.judged.remove(broker)
+        broker._has_added_rules = False
+
+
 @pytest.fixture
 def ottla_faults(ottla: str) -> Iterator[Broker]:
     """Makes the broker of the fixture `ottla` fail. A test begins without recent requests, and its rules end with it."""
     if not (broker := _brokers.get(ottla)):
         raise RuntimeError("The fixture `ottla` is overridden: override `ottla_faults` too, with ottla.broker_with_faults().")
     broker.clear_requests()
-    broker._begin_test()
-    yield broker
+    with _one_test(broker):
+        yield broker
     with suppress(ConnectionError):  # A broker that has died has no rules.
-        broker.clear_rules()
+        broker._call("DELETE", "rules")
 
 
 @pytest.fixture
@@ -102,6 +114,5 @@ def ottla_cluster(pytestconfig: pytest.Config) -> Iterator[Cluster]:
     """Three new nodes for one test, which fail on demand."""
     _add_sections(pytestconfig.pluginmanager)
     # The broker of the fixture `ottla` keeps `ottla_port` for the whole run, and only it can have SASL_SSL.
-    with cluster(**{**_options(pytestconfig), "fixed_port": 0, "sasl_ssl": None}) as nodes:
-        nodes._begin_test()
+    with cluster(**{**_options(pytestconfig), "fixed_port": 0, "sasl_ssl": None}) as nodes, _one_test(nodes):
         yield nodes

@@ -181,6 +181,9 @@ impl Control {
                 let all = || Ok(json!({ "rules": ledger.rules() }));
                 id.first().map_or_else(all, |id| ledger.rule(id))
             }
+            ("GET", ["unfired"], None, _) => {
+                Ok(json!({ "rules": ledger().await.unfired_rules(processes, caller).await? }))
+            }
             ("POST", ["rules"], None, _) => ledger().await.add_rule(processes, caller, body).await,
             ("DELETE", ["rules"], None, _) => {
                 ledger().await.clear_rules(processes, caller).await.map(done)

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use hyper::header::HeaderValue;
 use hyper::{Method, StatusCode};
+use ottla_broker::faults::unfired;
 use ottla_types::{Sort as _, SortedMap, SortedSet};
 use serde_json::{Value, json};
 
@@ -26,6 +27,8 @@ struct Rule {
     fields: Value,
     /// Of each copy: by node, by the number of its process, and by its id there.
     hits: SortedMap<(u16, u64, u64), u64>,
+    /// What the nodes have just said about their copies that never fired.
+    explanations: Vec<String>,
 }
 
 /// What one process of a node has.
@@ -143,6 +146,7 @@ impl Ledger {
         let (start, id) = (copies.start, copies.ids.get(&number(&copy["id"])).copied());
         if let Some(rule) = id.and_then(|id| self.rules.get_mut(&id)) {
             rule.hits.insert((node, start, number(&copy["id"])), number(&copy["hits"]));
+            rule.explanations.extend(copy["unfired"].as_str().map(str::to_owned));
         }
     }
 
@@ -192,7 +196,8 @@ impl Ledger {
             if let Some(fields) = fields.as_object_mut() {
                 fields.retain(|key, _| key != "id" && key != "hits");
             }
-            self.rules.insert(id, Rule { fields, hits: SortedMap::new() });
+            self.rules
+                .insert(id, Rule { fields, hits: SortedMap::new(), explanations: Vec::new() });
             self.sync(processes, caller).await?;
             return self.rule(&id.to_string());
         }
@@ -213,6 +218,23 @@ impl Ledger {
         self.rules.iter().map(|(id, rule)| rule.status(*id)).collect()
     }
 
+    /// Returns the rules that have fired on no node and are not optional.
+    pub async fn unfired_rules(
+        &mut self,
+        processes: &Processes,
+        caller: Caller<'_>,
+    ) -> Result<Vec<Value>, Refusal> {
+        self.sync(processes, caller).await?;
+        for node in processes.running() {
+            let listed = caller.call(node, Method::GET, "/faults/unfired", Bytes::new()).await?;
+            for copy in listed.iter().filter_map(|it| it["rules"].as_array()).flatten() {
+                self.count_hits(processes, node, copy);
+            }
+        }
+        let all = self.rules.iter_mut().map(|(id, rule)| rule.explained_status(*id));
+        Ok(all.filter(|status| status["unfired"].is_string()).collect())
+    }
+
     /// Returns the rule with its final hits.
     pub async fn remove_rule(
         &mut self,
@@ -224,9 +246,7 @@ impl Ledger {
         for node in processes.running() {
             self.remove_copy(processes, caller, node, found).await?;
         }
-        let removed = self.rule(id);
-        self.rules.remove(&found);
-        removed
+        Ok(self.rules.remove(&found).map(|mut it| it.explained_status(found)).unwrap_or_default())
     }
 
     /// Removes all rules, also those that were added at a node itself.
@@ -302,6 +322,17 @@ impl Rule {
         let mut status = self.fields.clone();
         status["id"] = id.into();
         status["hits"] = self.hits.values().sum::<u64>().into();
+        status
+    }
+
+    /// Returns the status, with the field `unfired` if the rule has fired on no node and is not optional.
+    fn explained_status(&mut self, id: u64) -> Value {
+        let mut status = self.status(id);
+        // Only the coordinator of a group can add that it does not exist.
+        let fullest = self.explanations.drain(..).max_by_key(String::len);
+        if status["hits"] == 0 && self.fields["optional"] != true {
+            status["unfired"] = fullest.unwrap_or_else(|| unfired::text(&self.fields, &[])).into();
+        }
         status
     }
 

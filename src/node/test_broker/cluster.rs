@@ -15,8 +15,8 @@ use ottla_types::uuid_text;
 use super::RecordQuery;
 use super::port::fixed_address;
 use super::report::Report;
-use super::thread::{NodeThread, print_warnings};
-use super::{NO_REGISTRY, TestBrokerBuilder, TestBrokerError, Wait, WaitError};
+use super::thread::{NodeThread, check_settings};
+use super::{NO_REGISTRY, TestBrokerBuilder, TestBrokerError, Wait, WaitError, unfired};
 use crate::faults::Faults;
 use crate::node::local::{self, ReservedPorts};
 use crate::node::sasl_ssl::NOT_FOR_CLUSTERS;
@@ -36,6 +36,8 @@ use crate::node::sasl_ssl::NOT_FOR_CLUSTERS;
 pub struct TestCluster {
     bootstrap_servers: String,
     nodes: Vec<Node>,
+    /// The handles of every start of a node, which still know its rules after it has stopped.
+    all_faults: Vec<Faults>,
     _ports: ReservedPorts,
     pub(super) _directory: local::TempDir,
 }
@@ -105,9 +107,15 @@ impl TestCluster {
             });
         }
         local::check_replicas(&nodes[0].config, count.into())?;
-        print_warnings(&nodes[0].config);
+        check_settings(&nodes[0].config)?;
         let bootstrap_servers = brokers.join(",");
-        let mut cluster = Self { bootstrap_servers, nodes, _ports: ports, _directory: directory };
+        let mut cluster = Self {
+            bootstrap_servers,
+            nodes,
+            all_faults: Vec::new(),
+            _ports: ports,
+            _directory: directory,
+        };
         cluster.start_wanted()?;
         Ok(cluster)
     }
@@ -209,6 +217,7 @@ impl TestCluster {
             let index = self.index(id);
             let running = running?;
             self.nodes[index].registry_url = running.registry_url;
+            self.all_faults.push(running.faults.clone());
             self.nodes[index].faults = Some(running.faults);
         }
         Ok(())
@@ -223,10 +232,12 @@ impl TestCluster {
 impl Drop for TestCluster {
     fn drop(&mut self) {
         self.reporter().print();
+        let failure = unfired::find(&self.all_faults, &self.reporter());
         // One after another, the last ones would wait for a quorum that is gone.
         self.nodes
             .iter_mut()
             .flat_map(|node| &mut node.thread)
             .for_each(NodeThread::begin_last_stop);
+        unfired::fail(failure);
     }
 }

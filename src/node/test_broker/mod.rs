@@ -8,6 +8,7 @@ mod report;
 #[cfg(test)]
 mod tests;
 mod thread;
+mod unfired;
 mod wait;
 
 use std::io;
@@ -34,7 +35,8 @@ const NO_REGISTRY: &str = "call schema_registry() on the builder";
 ///
 /// It has its own threads, so it works with and without an async runtime, and it reads no environment
 /// variables. Dropping it stops it and removes its data. It first prints its [report](Self::report),
-/// which `cargo test` shows if the test has failed.
+/// which `cargo test` shows if the test has failed. It then panics if one of its fault rules has never
+/// fired, unless that rule is [optional](crate::faults::Rule::optional).
 ///
 /// ```
 /// let kafka = ottla::TestBroker::start()?;
@@ -148,7 +150,9 @@ impl TestBroker {
 impl Drop for TestBroker {
     fn drop(&mut self) {
         self.thread.report.print();
+        let failure = unfired::find(&[self.faults()], &self.thread.report);
         self.thread.begin_last_stop();
+        unfired::fail(failure);
     }
 }
 
@@ -222,7 +226,7 @@ impl TestBrokerBuilder {
             ..Flags::default()
         };
         let config = flags.load(&self.sources(Vec::new()))?;
-        thread::print_warnings(&config);
+        thread::check_settings(&config)?;
         let (sender, starts) = mpsc::channel();
         let thread = NodeThread::spawn(config, 1, sender)?;
         let (_, running) = starts.recv().map_err(io::Error::other)?;

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock, Weak, mpsc};
 
 use ottla_broker::Broadcast;
+use ottla_broker::faults::{Rule, json, unfired};
 use ottla_diagnostics::Diagnostics;
 use ottla_diagnostics::recorder::Recorder;
 use ottla_diagnostics::report::{DEFAULT_TIMEOUT, Inspector};
@@ -31,12 +32,14 @@ enum Task {
     Report,
     Mark(String),
     Wait(Wait),
+    ExplainUnfired(Rule),
 }
 
 impl Task {
     async fn run(self, inspector: &Inspector<'_>) -> Result<String, String> {
         let result = match self {
             Self::Report => Ok(inspector.report(None).await.unwrap_or_default()),
+            Self::ExplainUnfired(rule) => Ok(unfired::explain(inspector.parts, &rule).await),
             Self::Mark(topic) => {
                 inspector.mark(&topic, DEFAULT_TIMEOUT).await.map(|it| it.to_string())
             }
@@ -114,6 +117,11 @@ impl Report {
 
     pub fn mark(&self, topic: &str) -> Result<String, WaitError> {
         self.inspect_blocking(Task::Mark(topic.to_owned())).map_err(WaitError)
+    }
+
+    pub fn explain_unfired(&self, rule: &Rule) -> String {
+        self.inspect_blocking(Task::ExplainUnfired(rule.clone()))
+            .unwrap_or_else(|_| unfired::text(&json::rule(rule), &[]))
     }
 
     /// With a channel of the standard library, which may block inside a runtime, too.

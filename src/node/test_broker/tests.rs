@@ -28,6 +28,15 @@ fn a_broker_has_settings_topics_and_faults_and_leaves_nothing() {
 }
 
 #[test]
+#[should_panic(expected = r#"never fired. There is no topic "order"; there are: orders."#)]
+fn a_rule_that_never_fired_fails_the_test_also_after_its_removal() {
+    let kafka = TestBroker::builder().topic("orders", 1).start().unwrap();
+    kafka.faults().add_rule(Rule::new("Fetch", Effect::Disconnect).optional()).unwrap();
+    kafka.faults().add_rule(Rule::new("Produce", Effect::Disconnect).topic("order")).unwrap();
+    kafka.faults().clear_rules();
+}
+
+#[test]
 fn a_broker_and_then_a_cluster_have_dev_mode_and_the_same_port() {
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let builder = || TestBroker::builder().dev().port(port);
@@ -53,6 +62,9 @@ fn a_cluster_keeps_its_records_when_all_nodes_restart() {
     let servers = kafka.bootstrap_servers().to_owned();
     assert!(tool("topics", &servers, "--describe").contains("ReplicationFactor: 3"));
     let _kept = kafka.faults(1);
+    // It fires only on the leader, which is enough.
+    let rule = Rule::new("Produce", Effect::error("NOT_ENOUGH_REPLICAS")).times(1);
+    (1..=3).for_each(|id| _ = kafka.faults(id).add_rule(rule.clone()).unwrap());
     kafka.stop_node(1);
     tool("verifiable-producer", &servers, "--topic t --max-messages 5");
     (2..=3).for_each(|id| kafka.stop_node(id));
@@ -66,6 +78,8 @@ fn a_start_that_cannot_succeed_says_why() {
     let with = |key, value| TestBroker::builder().setting(key, value);
     for (error, reason) in [
         (with("num.partitions", "0").start().unwrap_err(), "at least 1"),
+        (with("num.partitons", "3").start().unwrap_err(), "Did you mean num.partitions?"),
+        (with("num.partitons", "3").start_cluster(3).unwrap_err(), "Did you mean num.partitions?"),
         (with("ottla.create.topics", "a/b").start().unwrap_err(), "a/b"),
         (with("ottla.create.topics", "t:1:4").start_cluster(3).unwrap_err(), "4 replicas"),
         (with("log.dirs", "/data").start_cluster(3).unwrap_err(), "log.dirs"),

@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ottla_config::Config;
+use ottla_config::{Config, ConfigError, ignored};
 use ottla_system::sys::clock::within;
 use ottla_system::sys::thread::{Priority, set_subscriber, spawn};
 use tokio::runtime::Builder;
@@ -119,9 +119,13 @@ async fn run(
     broker.shut_down(removes_data).await;
 }
 
-/// Few tests collect the log, and a misspelt key must not go unnoticed.
-pub fn print_warnings(config: &Config) {
+/// Refuses a mistyped key, and prints the warnings about other settings, since few tests collect the log.
+pub fn check_settings(config: &Config) -> Result<(), ConfigError> {
+    if let Some(problem) = ignored::mistyped_override(config) {
+        return Err(ConfigError::Conflict(problem));
+    }
     config.warnings().iter().for_each(|warning| print(warning));
+    Ok(())
 }
 
 fn print(line: &str) {

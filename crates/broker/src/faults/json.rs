@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::rule::unknown;
 use super::{Effect, FaultError, RecentRequest, Rule, RuleStatus};
 
-const RULE_FIELDS: [&str; 14] = [
+const RULE_FIELDS: [&str; 15] = [
     "api",
     "topic",
     "partition",
@@ -22,6 +22,7 @@ const RULE_FIELDS: [&str; 14] = [
     "times",
     "probability",
     "seed",
+    "optional",
 ];
 
 const EFFECTS: [&str; 6] = ["error", "error_after", "delay", "disconnect", "lose_response", "hold"];
@@ -109,6 +110,7 @@ pub fn parse_rule(body: &[u8]) -> Result<Rule, FaultError> {
         skip: fields.count("skip")?,
         times: fields.count("times")?,
         probability: probability.map(|probability| (probability, seed.unwrap_or(0))),
+        is_optional: fields.flag("optional")?,
     })
 }
 
@@ -165,6 +167,7 @@ pub fn rule(rule: &Rule) -> Value {
         "times": rule.times,
         "probability": probability,
         "seed": seed,
+        "optional": rule.is_optional.then_some(true),
     });
     if let Some(fields) = value.as_object_mut() {
         fields.retain(|_, value| !value.is_null());
@@ -253,7 +256,7 @@ mod tests {
             r#"{"api":"Produce","topic":"t","partition":0,"effect":"error","error":"CORRUPT_MESSAGE"}"#,
             r#"{"api":"EndTxn","transactional_id":"é\n","effect":"delay","delay_ms":100,"times":2}"#,
             r#"{"api":"Heartbeat","group":"g","effect":"disconnect","probability":0.25,"seed":18}"#,
-            r#"{"api":"Fetch","client_id":"app","topic":null,"effect":"lose_response"}"#,
+            r#"{"api":"Fetch","client_id":"app","topic":null,"effect":"lose_response","optional":true}"#,
             r#"{"api":"all","node":2,"skip":3,"effect":"error_after","error":7}"#,
         ];
         assert!(corpus.iter().all(|body| add(body.as_bytes()).is_ok()));

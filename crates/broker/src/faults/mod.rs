@@ -11,6 +11,7 @@ pub mod names;
 pub mod recent;
 pub mod rule;
 pub mod rule_set;
+pub mod unfired;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +22,7 @@ use parking_lot::Mutex;
 use tracing::{info, warn};
 
 pub use self::actions::PartitionOffsets;
-pub use self::handle::{Faults, faults_of};
+pub use self::handle::{Faults, faults_of, rule_history};
 pub use self::recent::RecentRequest;
 use self::recent::RequestList;
 pub use self::rule::{Effect, Rule};

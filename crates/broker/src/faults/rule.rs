@@ -66,6 +66,7 @@ pub struct Rule {
     pub(crate) times: Option<u64>,
     /// With its seed.
     pub(crate) probability: Option<(f64, u64)>,
+    pub(crate) is_optional: bool,
 }
 
 /// What can fail alone in a request: a partition, a topic, a group, or the whole request.
@@ -103,6 +104,7 @@ impl Rule {
             skip: None,
             times: None,
             probability: None,
+            is_optional: false,
         }
     }
 
@@ -150,6 +152,11 @@ impl Rule {
     /// same ones: the third and the seventh, for example.
     pub fn probability(self, probability: f64, seed: u64) -> Self {
         Self { probability: Some((probability, seed)), ..self }
+    }
+
+    /// Lets the test pass although the rule never fires.
+    pub fn optional(self) -> Self {
+        Self { is_optional: true, ..self }
     }
 
     /// True if it selects parts of requests.

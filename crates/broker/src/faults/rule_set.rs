@@ -1,5 +1,6 @@
 //! The rules of a node: decides which one fires, and counts the hits. `[P]`
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ottla_protocol::ErrorCode;
@@ -48,6 +49,8 @@ pub struct Candidate<'a> {
 pub struct RuleSet {
     /// The oldest first.
     entries: Vec<Entry>,
+    /// The last [`MAX_RULES`] rules that were removed, by which a Rust test is judged when it ends.
+    removed: VecDeque<Entry>,
     last_id: u64,
 }
 
@@ -98,12 +101,22 @@ impl RuleSet {
 
     pub fn remove(&mut self, id: u64) -> Result<RuleStatus, FaultError> {
         let status = self.get(id)?;
-        self.entries.retain(|entry| entry.id != id);
+        self.remove_where(|entry| entry.id == id);
         Ok(status)
     }
 
     pub fn clear(&mut self) {
-        self.entries.clear();
+        self.remove_where(|_| true);
+    }
+
+    fn remove_where(&mut self, is_removed: impl FnMut(&mut Entry) -> bool) {
+        self.removed.extend(self.entries.extract_if(.., is_removed));
+        self.removed.drain(..self.removed.len().saturating_sub(MAX_RULES));
+    }
+
+    /// Returns the last rules that were removed, and then those that are left.
+    pub fn history(&self) -> Vec<RuleStatus> {
+        self.removed.iter().chain(&self.entries).map(Entry::status).collect()
     }
 
     /// Returns the number of rules, including those that are used up.

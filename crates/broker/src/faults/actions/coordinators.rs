@@ -111,7 +111,7 @@ async fn succeeded(error: Option<ErrorCode>) -> Result<bool, FaultError> {
 }
 
 /// The members of a group that has some.
-async fn members(parts: &BrokerParts, group: &str) -> Result<Vec<MemberIdentity>, FaultError> {
+pub async fn members(parts: &BrokerParts, group: &str) -> Result<Vec<MemberIdentity>, FaultError> {
     match submit(parts, &parts.groups, group, ListMembers(group.into())).await?.flatten() {
         Some(members) if members.is_empty() => {
             Err(FaultError::Conflict(format!("Group {} has no members.", Quoted(group))))

@@ -15,8 +15,10 @@ use ottla_protocol::messages::describe_quorum_request::{
 use ottla_system::sys::clock::within;
 use ottla_types::{Offset, Sort as _};
 
+pub(super) use self::coordinators::members;
 pub use self::coordinators::{expire_member, rebalance_group, time_out_transaction};
 pub use self::logs::{PartitionOffsets, run_compaction, run_retention};
+pub(super) use self::topics::find_topic;
 pub use self::topics::move_leader;
 use super::FaultError;
 use crate::BrokerParts;

@@ -129,10 +129,7 @@ async fn elect(
     }
 }
 
-pub(super) fn find_topic<'a>(
-    image: &'a ClusterImage,
-    name: &str,
-) -> Result<&'a Arc<Topic>, FaultError> {
+pub fn find_topic<'a>(image: &'a ClusterImage, name: &str) -> Result<&'a Arc<Topic>, FaultError> {
     image.topic(name).ok_or_else(|| {
         let names = image.topics.values().map(|topic| topic.name.to_string());
         let known = choices(names.filter(|name| !is_internal(name)));

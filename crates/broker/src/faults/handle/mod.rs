@@ -22,6 +22,11 @@ pub fn faults_of(broker: &Arc<BrokerParts>) -> Result<Faults, FaultError> {
     Ok(Faults { state, broker: Arc::downgrade(broker) })
 }
 
+/// Returns the rules together with the last ones that were removed.
+pub fn rule_history(faults: &Faults) -> Vec<RuleStatus> {
+    faults.state.with_rules(|rules| rules.history())
+}
+
 impl Faults {
     /// Adds a rule and returns its id. It applies to requests that arrive from now on. If several
     /// rules would fire on a request, only the oldest does.

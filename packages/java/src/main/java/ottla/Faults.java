@@ -20,8 +20,9 @@ public interface Faults {
         return new RuleBuilder(control(), api);
     }
 
+    /** Removes all rules. Fails the test if one never fired and is not {@link RuleBuilder#optional}. */
     default void clearRules() {
-        control().call("DELETE", "rules", null);
+        removeRules(() -> control().call("DELETE", "rules", null));
     }
 
     /** The recent requests of clients, oldest first. */
@@ -70,12 +71,12 @@ public interface Faults {
 
     /** Deletes all records, groups, rules and recent requests. Only the topics at start remain. */
     default void reset() {
-        act("reset", Map.of());
+        removeRules(() -> act("reset", Map.of()));
     }
 
     /** The reset for clients that stay alive: all topics keep their ids and offsets, and lose only their records. */
     default void resetKeepingTopics() {
-        act("reset", Map.of("keep_topics", true));
+        removeRules(() -> act("reset", Map.of("keep_topics", true)));
     }
 
     /** Makes another in-sync replica the leader; returns its id. */
@@ -110,6 +111,12 @@ public interface Faults {
     /** Starts it again, and waits until it serves. A node that runs is first shut down. */
     default void restartNode(int node) {
         act("restart-node", Map.of("node", node));
+    }
+
+    private void removeRules(Runnable removal) {
+        List<JsonObject> unfired = control().call("GET", "unfired", null).getArray("rules").stream().map(JsonObject.class::cast).toList();
+        removal.run();
+        Rule.failUnfired(unfired);
     }
 
     private JsonObject act(String action, Map<String, Object> fields) {

@@ -32,6 +32,7 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
     private final TestMarks marks = new TestMarks();
     /** Null until the broker is closed. */
     private volatile String finalReport;
+    private volatile boolean mayHaveRules;
 
     private OttlaBroker(BrokerProcess process, ClassPathSeeds seeds, boolean isCluster, String authorization) {
         this.process = process;
@@ -174,7 +175,7 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
         clearRequests();
     }
 
-    /** For test frameworks, after a test has passed: removes the rules. */
+    /** For test frameworks, after a test has passed: removes the rules, and fails if one never fired. */
     public void afterTest() {
         afterTest(null);
     }
@@ -189,6 +190,12 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
             if (hasFaults() && !isClosed()) {
                 clearRules();
             }
+        } catch (AssertionError unfired) {
+            // A test that has failed or was aborted may have ended before its rule could fire.
+            if (failure == null) {
+                explain(unfired);
+                throw unfired;
+            }
         } catch (RuntimeException error) {
             // Otherwise the test's own failure matters more, and its report names a broker that has died.
             if (!hasFailed) {
@@ -201,12 +208,24 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
         }
     }
 
-    /** Stops all nodes, and removes their data. */
+    @Override
+    public RuleBuilder on(String api) {
+        mayHaveRules = true;
+        return Faults.super.on(api);
+    }
+
+    /** Stops all nodes, and removes their data. Fails the test if a rule is left that never fired. */
     @Override
     public void close() {
         try {
             // A test can still fail after it has closed its broker.
+            boolean hasRules = mayHaveRules && !isClosed();
             finalReport = report();
+            if (hasRules) {
+                clearRules();
+            }
+        } catch (FaultException | UncheckedIOException unavailable) {
+            // A broker that has died, or that refuses the test, has none of its rules.
         } finally {
             process.stop();
             seeds.close();
@@ -258,6 +277,7 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
         private final Map<String, String> flags = new LinkedHashMap<>();
         private List<String> subcommand = List.of();
         private boolean schemaRegistry;
+        private boolean ignoresUnknownSettings;
         private int port;
         private int localhostPort;
         private String authorization;
@@ -279,6 +299,12 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
         /** Adds a setting of the broker, such as {@code num.partitions}. */
         public Builder with(String key, Object value) {
             settings.put(key, value);
+            return this;
+        }
+
+        /** Only warns about a setting that looks mistyped, as Kafka does. Tests that were written for {@code @EmbeddedKafka} rely on that. */
+        public Builder ignoringUnknownSettings() {
+            ignoresUnknownSettings = true;
             return this;
         }
 
@@ -372,6 +398,9 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
                 command.addAll(List.of("--temporary", "--json", "--stop-with-stdin"));
                 if (schemaRegistry) {
                     command.add("--schema-registry");
+                }
+                if (ignoresUnknownSettings) {
+                    command.add("--ignore-unknown-settings");
                 }
                 given.forEach((flag, value) -> command.add(flag + "=" + value));
                 overrides.forEach((key, value) -> command.add("--override=" + key + "=" + value));

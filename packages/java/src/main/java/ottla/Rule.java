@@ -1,7 +1,10 @@
 package ottla;
 
+import com.grack.nanojson.JsonObject;
 import java.net.HttpURLConnection;
 import java.time.Duration;
+import java.util.List;
+import java.util.Objects;
 
 /** A rule in the broker. */
 public final class Rule implements AutoCloseable {
@@ -34,15 +37,24 @@ public final class Rule implements AutoCloseable {
         }
     }
 
-    /** Removes the rule, unless it is gone already. */
+    /** Removes the rule, unless it is gone already. Fails the test if it never fired and is not {@link RuleBuilder#optional}. */
     @Override
     public void close() {
         try {
-            finalHits = control.call("DELETE", "rules/" + id, null).getLong("hits");
+            JsonObject removed = control.call("DELETE", "rules/" + id, null);
+            finalHits = removed.getLong("hits");
+            failUnfired(List.of(removed));
         } catch (FaultException refusal) {
             if (refusal.status() != HttpURLConnection.HTTP_NOT_FOUND) {
                 throw refusal;
             }
+        }
+    }
+
+    static void failUnfired(List<JsonObject> rules) {
+        List<String> failures = rules.stream().map(rule -> rule.getString("unfired")).filter(Objects::nonNull).toList();
+        if (!failures.isEmpty()) {
+            throw new AssertionError(String.join("\n", failures));
         }
     }
 }

@@ -54,6 +54,11 @@ public final class RuleBuilder {
         return set("probability", probability).set("seed", new BigDecimal(Long.toUnsignedString(seed)));
     }
 
+    /** Lets the test pass although the rule never fires. */
+    public RuleBuilder optional() {
+        return set("optional", true);
+    }
+
     /** Responds with an error, such as {@code "NOT_LEADER_OR_FOLLOWER"}, instead of carrying out the request. */
     public Rule fail(String error) {
         return add(Map.of("effect", "error", "error", error));

@@ -40,7 +40,7 @@ class LoginTest {
 
     @Test
     void aSuperUserAddsRulesAndReadsHints() {
-        assertEquals(0, OTTLA.on("Produce").disconnect().hits());
+        assertEquals(0, OTTLA.on("Produce").optional().disconnect().hits());
         assertEquals(List.of(), OTTLA.hints());
     }
 
@@ -58,7 +58,7 @@ class LoginTest {
     void aTokenLogsIn() {
         String token = encode("{\"alg\":\"none\"}") + "." + encode("{\"sub\":\"admin\",\"iat\":1,\"exp\":4000000000}") + ".";
         try (var broker = secured().withToken(token).start()) {
-            assertEquals(0, broker.on("Produce").disconnect().hits());
+            assertEquals(0, broker.on("Produce").optional().disconnect().hits());
         }
     }
 

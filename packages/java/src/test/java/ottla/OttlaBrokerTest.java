@@ -16,6 +16,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.function.Consumer;
 import java.util.logging.Logger;
 import org.apache.kafka.clients.admin.Admin;
 import org.junit.jupiter.api.Test;
@@ -35,17 +36,40 @@ class OttlaBrokerTest {
     }
 
     @Test
-    void aMistypedSettingIsLogged() {
+    void aMistypedSettingIsRefused() {
+        var builder = OttlaBroker.builder().with("num.partitons", 3);
+        String message = assertThrows(UncheckedIOException.class, builder::start).getMessage();
+        assertTrue(message.contains("Did you mean num.partitions?"), message);
+        builder.ignoringUnknownSettings().start().close();
+    }
+
+    @Test
+    @SuppressWarnings("try")
+    void aRuleThatNeverFiredFailsItsTest() {
+        try (var broker = OttlaBroker.builder().withTopics("orders").start()) {
+            var mistyped = broker.on("Produce").topic("order");
+            mistyped.disconnect();
+            broker.afterTest(new IllegalStateException("The test's own failure is enough."));
+            for (Consumer<Rule> remove : List.<Consumer<Rule>>of(Rule::close, _ -> broker.reset(), _ -> broker.afterTest(), _ -> broker.close())) {
+                Rule rule = mistyped.disconnect();
+                String message = assertThrows(AssertionError.class, () -> remove.accept(rule)).getMessage();
+                assertTrue(message.contains("never fired. There is no topic \"order\""), message);
+            }
+        }
+    }
+
+    @Test
+    void aForeignSettingIsLogged() {
         List<String> messages = new ArrayList<>();
         Logger logger = Logger.getLogger("ottla");
         logger.setFilter(record -> messages.add(record.getMessage()));
         try {
-            OttlaBroker.builder().with("num.partitons", 3).start().close();
+            OttlaBroker.builder().with("vendor.license", 3).start().close();
         } finally {
             logger.setFilter(null);
         }
         assertEquals(1, messages.size(), messages::toString);
-        assertTrue(messages.get(0).contains("num.partitons"), messages::toString);
+        assertTrue(messages.get(0).contains("vendor.license"), messages::toString);
     }
 
     @Test

@@ -71,7 +71,7 @@ class ReportTest {
         assertReport(failures.get("dDies"), "own", "(?s)[^\n]*\nThe broker has died with exit status " + killed + ". Its last lines:\n  \\[.*");
     }
 
-    @EmbeddedOttla(settings = "num.partitons=3")
+    @EmbeddedOttla(settings = "vendor.license=3")
     static class Aborted {
         @Test
         void aborted() {
@@ -86,7 +86,7 @@ class ReportTest {
 
     static class BrokenSetUp {
         @RegisterExtension
-        static final OttlaExtension OTTLA = new OttlaExtension().with("num.partitons", 3);
+        static final OttlaExtension OTTLA = new OttlaExtension().with("vendor.license", 3);
 
         @BeforeAll
         static void setUp() {
@@ -101,7 +101,7 @@ class ReportTest {
 
     @Test
     void aFailedSetUpHasTheWarningsOfTheStart() {
-        assertReport(Failures.of(BrokenSetUp.class, Map.of()).get("ReportTest$BrokenSetUp"), "own", "(?s).*WARN [^\n]*num.partitons.*");
+        assertReport(Failures.of(BrokenSetUp.class, Map.of()).get("ReportTest$BrokenSetUp"), "own", "(?s).*WARN [^\n]*vendor.license.*");
     }
 
     @SpringJUnitConfig
@@ -132,26 +132,26 @@ class ReportTest {
     @Test
     @DisabledOnOs(value = OS.WINDOWS, disabledReason = "Windows has no clusters")
     void aNodeThatATestHasKilledHasNotDied() {
-        try (var cluster = OttlaBroker.builder().cluster(3).with("num.partitons", 3).start()) {
+        try (var cluster = OttlaBroker.builder().cluster(3).with("vendor.license", 3).start()) {
             cluster.killNode(2);
             var failure = new AssertionError();
             cluster.afterTest(failure);
             String report = failure.getSuppressed()[0].getMessage();
-            assertTrue(report.matches("(?s).*WARN [^\n]*num.partitons.*"), report);
+            assertTrue(report.matches("(?s).*WARN [^\n]*vendor.license.*"), report);
             assertFalse(report.contains("died"), report);
         }
     }
 
     @Test
     void aConcurrentTestThatEndsTakesNothingAway() throws Exception {
-        try (var broker = OttlaBroker.builder().with("num.partitons", 3).withTopics("prices:1:1:compact").start()) {
+        try (var broker = OttlaBroker.builder().with("vendor.license", 3).withTopics("prices:1:1:compact").start()) {
             broker.beforeTest();
             assertThrows(ExecutionException.class, () -> sendWithoutKey(broker.bootstrapServers()));
             CompletableFuture.runAsync(broker::afterTest, task -> new Thread(task).start()).join();
             var failure = new AssertionError();
             broker.afterTest(failure);
             String report = List.of(failure.getSuppressed()).toString();
-            assertTrue(report.matches("(?s).*\nRefused: [^\n]*prices.*WARN .*num.partitons.*"), report);
+            assertTrue(report.matches("(?s).*\nRefused: [^\n]*prices.*WARN .*vendor.license.*"), report);
         }
     }
 

@@ -97,7 +97,7 @@ public class OttlaKafkaBroker implements EmbeddedKafkaBroker {
         }
         settings.putAll(properties);
         String[] atStart = topics.stream().map(topic -> topic + ":" + partitions + ":" + count).toArray(String[]::new);
-        return KafkaSettings.builder(count, ports, settings).withTopics(atStart).start();
+        return KafkaSettings.builder(count, ports, settings).ignoringUnknownSettings().withTopics(atStart).start();
     }
 
     /** How the addresses name this computer. */

@@ -93,7 +93,7 @@ class OttlaExtensionTest {
             if (ruleOfEarlierTest != null) {
                 assertRefused(404, "rule", ruleOfEarlierTest::hits);
             }
-            ruleOfEarlierTest = OTTLA.on("TxnOffsetCommit").group("readers").transactionalId("bank").disconnect();
+            ruleOfEarlierTest = OTTLA.on("TxnOffsetCommit").group("readers").transactionalId("bank").optional().disconnect();
         }
     }
 

@@ -33,7 +33,7 @@ class EmbeddedOttlaTest {
         assertEquals(cluster.bootstrapServers(), servers);
         assertEquals(List.of("running", "running", "running"), cluster.nodes().stream().map(Node::state).toList());
         if (ruleOfEarlierTest == null) {
-            ruleOfEarlierTest = cluster.on("Produce").disconnect();
+            ruleOfEarlierTest = cluster.on("Produce").optional().disconnect();
             // The partition exists only with both the topic and the setting.
             cluster.killNode(cluster.moveLeader("orders", 1));
         } else {

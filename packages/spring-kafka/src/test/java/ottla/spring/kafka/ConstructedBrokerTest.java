@@ -51,6 +51,17 @@ class ConstructedBrokerTest {
     }
 
     @Test
+    void toleratesAMistypedSettingAsKafkaDoes() {
+        var broker = new EmbeddedKafkaKraftBroker(1, 1).brokerProperty("num.partitons", "3");
+        try {
+            broker.afterPropertiesSet();
+            assertThat(broker.getBrokersAsString()).startsWith("localhost:");
+        } finally {
+            broker.destroy();
+        }
+    }
+
+    @Test
     void aTestCanAskForKafka4() {
         var broker = new EmbeddedKafkaKraftBroker(1, 1).brokerProperty("ottla.kafka3.enable", "false");
         try {
