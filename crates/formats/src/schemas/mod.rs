@@ -19,6 +19,7 @@ mod name_clashes;
 mod registration;
 mod remote;
 mod retries;
+pub mod subject_reader;
 #[cfg(test)]
 mod tests;
 pub mod wire;

@@ -7,14 +7,13 @@ use ottla_formats::apply::{Cluster, ClusterTopic};
 use ottla_formats::folder::Folder;
 use ottla_formats::schemas::client::{context_of, invalid, segment};
 use ottla_formats::schemas::listing::Listing;
-use ottla_formats::schemas::{RegistryClient, RegistryError};
+use ottla_formats::schemas::{RegistryClient, RegistryError, subject_reader as reader};
 use ottla_protocol::ErrorCode;
 use ottla_registry::Draft;
 use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
 use crate::Failure;
 use crate::cluster::configs::{Entry, Resource, describe_each};
-use crate::export::subjects::reader;
 use crate::records::topic_options::{explain, look_up_cluster};
 use crate::topics::names::is_internal;
 

@@ -21,7 +21,7 @@ mod selection;
 mod snapshot;
 mod staging;
 mod streams_state;
-pub mod subjects;
+mod subjects;
 pub mod topics;
 
 use std::fmt::Display;

@@ -1,6 +1,5 @@
 //! Exports the subjects of a schema registry. It sends only requests that read.
 
-pub mod reader;
 mod unlisted;
 
 use std::sync::atomic::Ordering;
@@ -13,11 +12,11 @@ use ottla_formats::folder::subjects::{Line, as_file};
 use ottla_formats::schemas::RegistryError;
 use ottla_formats::schemas::client::context_of;
 use ottla_formats::schemas::listing::{Listing, Versions};
+use ottla_formats::schemas::subject_reader::{self as reader, Lines, items};
 use ottla_schemas::Format;
 use ottla_types::{SortedSet, TopicPartition};
 use serde_json::{Map, Value};
 
-use self::reader::{Lines, items};
 use self::unlisted::Listed;
 use super::Export;
 use super::topics::REGISTRY_TOPIC;

@@ -19,10 +19,10 @@
 use ottla_formats::folder::Subjects;
 use ottla_formats::folder::subjects::Line;
 use ottla_formats::schemas::listing::Listing;
+use ottla_formats::schemas::subject_reader::{is_not_found, unlisted_version};
 use ottla_formats::schemas::{Part, RegistryError};
 use ottla_types::{Sort as _, SortedMap, SortedSet};
 
-use super::reader::{is_not_found, unlisted_version};
 use crate::Failure;
 use crate::export::applications::is_named_like_state;
 use crate::export::schema_ids::{MAX_IDS, SchemaIds, TopicSchemaIds};

@@ -1,13 +1,14 @@
 //! Reads the settings and versions of many subjects, with several requests in flight at a time.
 
-use ottla_formats::folder::subjects::Line;
-use ottla_formats::schemas::client::{APICURIO_ARTIFACTS, segment};
-use ottla_formats::schemas::listing::Listing;
-use ottla_formats::schemas::{RegistryError, SchemaVersion, UNLISTED_SUBJECT_PREFIX};
 use ottla_schemas::Format;
 use ottla_types::{SortedMap, SortedSet};
 use serde::Deserialize as _;
 use serde_json::Value;
+
+use super::client::{APICURIO_ARTIFACTS, segment};
+use super::listing::Listing;
+use super::{RegistryError, SchemaVersion, UNLISTED_SUBJECT_PREFIX};
+use crate::folder::subjects::Line;
 
 /// The lines of `subjects.jsonl` for one subject, or the reason why they could not be read.
 pub type Lines = Result<Vec<Line>, RegistryError>;
@@ -50,14 +51,14 @@ pub fn config(scope: &str, response: Response) -> Lines {
 }
 
 /// Returns true if these lines set the compatibility level to NONE.
-pub(super) fn is_level_none(lines: &Lines) -> bool {
+pub fn is_level_none(lines: &Lines) -> bool {
     let mut configs = lines.iter().flatten().filter_map(|line| line.config.as_ref());
     configs.any(|config| config.get("compatibilityLevel").is_some_and(|level| level == "NONE"))
 }
 
 /// Removes the level NONE from the subjects that only inherit their level. Apicurio reports NONE in both
 /// cases, and only its native API tells them apart. Returns the subjects for which that API gave no answer.
-pub(super) fn remove_inherited_levels(
+pub fn remove_inherited_levels(
     listing: &Listing<'_>,
     scopes: &[&str],
     configs: &mut [Lines],
@@ -77,7 +78,7 @@ pub(super) fn remove_inherited_levels(
 }
 
 /// Turns a subject's entries in the registry's list of all schemas into lines.
-pub(super) fn listed_versions(subject: &str, versions: &[Value]) -> Lines {
+pub fn listed_versions(subject: &str, versions: &[Value]) -> Lines {
     let by_number =
         SortedMap::from_iter(versions.iter().map(|found| (number(&found["version"]), found)));
     let lines = by_number.into_iter().map(|(number, found)| {
@@ -150,7 +151,7 @@ fn number(value: &Value) -> Option<i32> {
 }
 
 /// Returns the items of a JSON array, and nothing for any other value.
-pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
@@ -168,7 +169,7 @@ pub fn is_not_found(error: &RegistryError) -> bool {
 }
 
 /// Turns a response of `/schemas/ids/ID` into the line of a soft-deleted subject that has only this schema.
-pub(super) fn unlisted_version(id: i32, found: &Value) -> Result<Line, RegistryError> {
+pub fn unlisted_version(id: i32, found: &Value) -> Result<Line, RegistryError> {
     let mut fields = found.as_object().cloned().unwrap_or_default();
     fields.insert("id".to_owned(), id.into());
     version(&format!("{UNLISTED_SUBJECT_PREFIX}{id}"), 1, true, &fields.into())
