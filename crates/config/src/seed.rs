@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::topic::Overrides;
+use ottla_storage::log::LogConfig;
+
+use crate::topic::{Overrides, retention_ms};
 use crate::{Config, keys};
 
 /// In a folder, the files of schemas.
@@ -45,6 +47,12 @@ pub const RETIRED_SCHEMA_IDS: &str = "ottla.seed.retired.schema.ids";
 /// if they had no limit from the broker.
 pub const SUSPENDED_RETENTION: &str = "ottla.seed.retention.ms";
 
+/// A topic has one of these configs while `ottla apply` loads its records, so that another run can tell an
+/// unfinished load from a file that has grown. Kafka has no place for a note on a topic, and these values
+/// are harmless: each is one millisecond more than the default. Redpanda stores only the second.
+pub const LOAD_MARKS: [(&str, &str); 2] =
+    [("file.delete.delay.ms", "60001"), ("segment.ms", "604800001")];
+
 /// True for a key in the cluster's metadata that belongs to the loader. Clients neither see nor change it.
 pub fn is_loader_key(key: &str) -> bool {
     key.starts_with("ottla.seed.")
@@ -77,6 +85,16 @@ pub fn folder(config: &Config) -> Option<PathBuf> {
 /// True if a node with this folder serves a schema registry by default.
 pub fn has_schemas(folder: &str) -> bool {
     !folder.is_empty() && [SCHEMAS, SUBJECTS].iter().any(|it| Path::new(folder).join(it).exists())
+}
+
+/// Returns the value of [`SUSPENDED_RETENTION`] for a new topic that has this `retention.ms` of its own.
+pub fn retention_to_suspend(own: Option<&str>, config: &Config) -> String {
+    match (own, retention_ms(config)) {
+        (Some(own), _) => own.trim().to_owned(),
+        // Where the broker has no limit, applications repeat Kafka's default.
+        (None, -1) => LogConfig::default().retention_ms.to_string(),
+        (None, limit) => limit.to_string(),
+    }
 }
 
 /// Returns true if a topic with these settings keeps its records whatever its `retention.ms` is.

@@ -172,7 +172,8 @@ async fn make_plan(parts: &BrokerParts, folder: &Arc<Folder>) -> Result<(Cluster
     on_thread(move || {
         let registry =
             replica.map(|it| Draft::replay(&|take| read_batches(&it, take))).transpose()?;
-        let cluster = Cluster { brokers: 1, topics, registry: registry.unwrap_or_default() };
+        let registry = registry.unwrap_or_default();
+        let cluster = Cluster { brokers: 1, topics, registry, ..Cluster::default() };
         let plan = apply::plan(&folder, &cluster);
         Ok((cluster, plan))
     })

@@ -9,8 +9,7 @@ use ottla_broker::BrokerParts;
 use ottla_broker::reset::topics::TOPICS_PER_DELETION;
 use ottla_broker::seed::{is_internal, is_loading};
 use ottla_broker::steps::{StepError, StepResult};
-use ottla_config::seed::SUSPENDED_RETENTION;
-use ottla_config::topic::retention_ms;
+use ottla_config::seed::{SUSPENDED_RETENTION, retention_to_suspend};
 use ottla_config::topics_at_start::TopicAtStart;
 use ottla_config::{Config, keys};
 use ottla_coordinator::GROUP_TOPIC;
@@ -31,7 +30,6 @@ use ottla_protocol::messages::incremental_alter_configs_request::{
 use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
 use ottla_protocol::{ApiError, ErrorCode};
 use ottla_registry::TOPIC_CONFIGS;
-use ottla_storage::log::LogConfig;
 use ottla_system::sys::clock::within;
 
 use super::marks::{self, Changes};
@@ -59,22 +57,12 @@ pub fn topics(folder: &Folder, config: &Config) -> Vec<TopicAtStart> {
         let mut new = topic.definition.clone();
         if topic.has_records() {
             let configured = new.settings.iter().find(|(key, _)| key == "retention.ms");
-            let retention = configured
-                .map_or_else(|| usual_retention_ms(config).to_string(), |(_, value)| value.clone());
+            let retention = retention_to_suspend(configured.map(|(_, it)| it.as_str()), config);
             new.settings.push((SUSPENDED_RETENTION.to_owned(), retention));
         }
         new
     });
     all.collect()
-}
-
-/// Returns the `retention.ms` that an application can declare for a topic without one, and still keep
-/// the seed's records. Where the broker has no limit, applications repeat Kafka's default.
-fn usual_retention_ms(config: &Config) -> i64 {
-    match retention_ms(config) {
-        -1 => LogConfig::default().retention_ms,
-        limit => limit,
-    }
 }
 
 /// Returns the definition of the registry's topic, if the node runs a registry or the folder has

@@ -244,7 +244,7 @@ pub async fn deleted_data(
     let image = parts.controller.image();
     let mut names = Vec::new();
     for (name, seeded) in &folder.topics {
-        // Only the loader can give a topic this setting.
+        // Only the loader and `ottla apply` can give a topic this setting.
         let settings = image.settings(&ConfigResource::topic(name.as_str()));
         let is_from_load = settings.is_some_and(|it| it.contains_key(SUSPENDED_RETENTION));
         if image.topic(name).is_none()

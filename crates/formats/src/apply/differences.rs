@@ -1,4 +1,4 @@
-//! The differences between a folder and a cluster that a plan leaves, because only a deletion removes them. `[P]`
+//! The differences between a folder and a cluster that a plan leaves, because no step can remove them. `[P]`
 
 use std::fmt;
 
@@ -16,6 +16,9 @@ pub enum Difference {
     /// The topic may have such configs, but the user may not read them.
     #[serde(rename = "leave-unread-configs")]
     UnreadConfigs { topic: String },
+    /// The cluster accepts a config of the topic's line, but does not store it.
+    #[serde(rename = "leave-ignored-config")]
+    IgnoredConfig { topic: String, config: String },
     /// The topic has had fewer records than its file has.
     #[serde(rename = "leave-records")]
     Records { topic: String, written: u64, records: u64 },
@@ -30,6 +33,7 @@ impl Difference {
         match self {
             Self::Config { topic, .. }
             | Self::UnreadConfigs { topic }
+            | Self::IgnoredConfig { topic, .. }
             | Self::Records { topic, .. } => topic,
             Self::Versions { subject, .. } => subject,
         }
@@ -65,6 +69,10 @@ impl fmt::Display for Difference {
                 f,
                 "Topic {topic} may have configs that its line lacks. To compare them, you need \
                  the permission DescribeConfigs"
+            ),
+            Self::IgnoredConfig { topic, config } => write!(
+                f,
+                "Topic {topic} lacks {config}, because this cluster accepts that config and ignores it"
             ),
             Self::Records { topic, written, records } => write!(
                 f,

@@ -18,7 +18,7 @@ use serde::{Serialize, Serializer};
 
 pub use self::differences::{Difference, last_argument};
 pub use self::schemas::SchemaPlan;
-pub use self::topics::{ClusterTopic, LOAD_MARK};
+pub use self::topics::ClusterTopic;
 use crate::folder::Folder;
 
 /// What a cluster has of the things that a folder names.
@@ -30,6 +30,8 @@ pub struct Cluster {
     pub topics: SortedMap<String, ClusterTopic>,
     /// A copy of the registry, with at least the folder's subjects and those that they refer to.
     pub registry: Draft,
+    /// True if the user may not read the registry's default compatibility level, so the copy lacks it.
+    pub hides_default_level: bool,
 }
 
 /// The steps that a cluster needs, and the reasons why it cannot get there.
@@ -77,8 +79,8 @@ pub struct Step {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "action", rename_all = "kebab-case")]
 pub enum Action {
-    /// Sets the compatibility level of one subject.
-    SetCompatibility { subject: String, from: String, to: String },
+    /// Sets the compatibility level of one subject. `from` is `None` if the registry does not tell the level.
+    SetCompatibility { subject: String, from: Option<String>, to: String },
     /// Registers a schema, which gets this version.
     RegisterSchema { subject: String, version: i32 },
     /// Creates a topic, and loads its records.
@@ -112,12 +114,7 @@ fn as_object<S: Serializer>(map: &SortedMap<String, String>, to: S) -> Result<S:
 /// Compares a folder with a cluster.
 pub fn plan(folder: &Folder, cluster: &Cluster) -> Plan {
     let (mut steps, mut obstacles) = (Vec::new(), Vec::new());
-    let schemas = SchemaPlan::new(
-        &folder.subjects.registry,
-        cluster.registry.clone(),
-        &mut steps,
-        &mut obstacles,
-    );
+    let schemas = SchemaPlan::new(&folder.subjects.registry, cluster, &mut steps, &mut obstacles);
     let mut plan = Plan { steps, obstacles, left: schemas.newer_versions(), schemas };
     for (name, topic) in &folder.topics {
         let present = cluster.topics.get(name);
@@ -153,7 +150,10 @@ impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let plural = |is_one: bool| if is_one { "" } else { "s" };
         match self {
-            Self::SetCompatibility { subject, from, to } => {
+            Self::SetCompatibility { subject, from: None, to } => {
+                write!(f, "Set the compatibility level of {subject} to {to}")
+            }
+            Self::SetCompatibility { subject, from: Some(from), to } => {
                 write!(f, "Change the compatibility level of {subject} from {from} to {to}")
             }
             Self::RegisterSchema { subject, version } => {

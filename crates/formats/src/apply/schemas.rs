@@ -8,9 +8,10 @@ use ottla_types::{Sort as _, SortedMap, SortedSet};
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::{Action, Difference, Obstacle, Step};
+use super::{Action, Cluster, Difference, Obstacle, Step};
 use crate::folder::SchemaIds;
 use crate::schemas::client::{context_of, invalid, malformed, segment};
+use crate::schemas::subject_reader::is_not_found;
 use crate::schemas::{RegistryClient, RegistryError, SchemaId, SchemaVersion};
 
 /// A subject and a version number of the folder.
@@ -35,24 +36,28 @@ pub struct SchemaPlan {
 }
 
 impl SchemaPlan {
-    /// Carries out the steps on `registry`, which is a copy, and adds them or their obstacles to the lists.
+    /// Carries out the steps on a copy of the registry, and adds them or their obstacles to the lists.
     pub(super) fn new(
         folder: &Draft,
-        registry: Draft,
+        cluster: &Cluster,
         steps: &mut Vec<Step>,
         obstacles: &mut Vec<Obstacle>,
     ) -> Self {
         let versions =
             folder.versions().into_iter().map(|it| ((it.subject.clone(), it.number), it));
         let (placements, missing) = Default::default();
+        let registry = cluster.registry.clone();
         let mut plan = Self { registry, versions: versions.collect(), placements, missing };
         let mut keys = Vec::from_iter(plan.versions.keys().cloned());
         let client = RegistryClient::of_draft(&plan.registry);
         let subjects = SortedSet::from_iter(keys.iter().map(|(subject, _)| subject));
         for subject in subjects.into_iter().filter(|it| folder.has_subject(it)) {
-            if let (Some(to), Ok(from)) =
-                (folder.given_level(subject), client.compatibility(subject))
-                && from != to
+            let from = match cluster.hides_default_level {
+                true => plan.registry.given_level(subject),
+                false => client.compatibility(subject).ok(),
+            };
+            if let Some(to) = folder.given_level(subject)
+                && from.as_ref() != Some(&to)
             {
                 if let Err(error) = client.set_compatibility(subject, &to) {
                     obstacles.push(refusal(subject, "compatibility level", error));
@@ -87,25 +92,44 @@ impl SchemaPlan {
     }
 
     /// Carries out the schema steps among `steps` on the real registry, and calls `done` after each.
+    ///
+    /// A follower of a registry passes a registration on to its leader, and learns of it a moment later.
+    /// `pause` gets the number of look-ups that have failed for that reason. It waits, or returns false to give up.
     pub fn carry_out(
         &mut self,
         steps: &[Step],
         registry: &RegistryClient<'_>,
+        pause: &dyn Fn(u32) -> bool,
         done: &mut dyn FnMut(&Step),
     ) -> Result<(), RegistryError> {
         let mut missing = self.missing.iter();
+        // Apicurio takes a subject's level only after its first version.
+        let mut postponed = SortedMap::new();
         for step in steps {
             match &step.action {
                 Action::SetCompatibility { subject, to, .. } => {
-                    registry.set_compatibility(subject, to)?;
-                    done(step);
+                    match registry.set_compatibility(subject, to) {
+                        Ok(()) => done(step),
+                        Err(error)
+                            if is_not_found(&error)
+                                && self.missing.iter().any(|key| key.0 == *subject) =>
+                        {
+                            postponed.insert(subject, (step, to));
+                        }
+                        Err(error) => return Err(error),
+                    }
                 }
                 Action::RegisterSchema { subject, .. } => {
                     let key = missing.next().ok_or_else(malformed)?;
-                    let placement = self.register(key, registry)?;
+                    let placement = self.register(key, registry, pause)?;
                     self.placements.insert(key.clone(), placement);
-                    let (subject, version) = (subject.clone(), placement.version);
-                    done(&Step { action: Action::RegisterSchema { subject, version }, risk: None });
+                    let version = placement.version;
+                    let action = Action::RegisterSchema { subject: subject.clone(), version };
+                    done(&Step { action, risk: None });
+                    if let Some((step, level)) = postponed.remove(&subject) {
+                        registry.set_compatibility(subject, level)?;
+                        done(step);
+                    }
                 }
                 _ => {}
             }
@@ -198,7 +222,7 @@ impl SchemaPlan {
         }
         let client = RegistryClient::of_draft(&self.registry);
         let before = self.registry.latest_number(&key.0);
-        let registered = self.register(key, &client);
+        let registered = self.register(key, &client, &|_| false);
         drop(client);
         match registered {
             Ok(placement) => {
@@ -218,6 +242,7 @@ impl SchemaPlan {
         &self,
         key: &Key,
         registry: &RegistryClient<'_>,
+        pause: &dyn Fn(u32) -> bool,
     ) -> Result<Placement, RegistryError> {
         let request = self.request(key)?;
         if !request["ruleSet"].is_null() {
@@ -227,7 +252,14 @@ impl SchemaPlan {
         }
         registry.post(&format!("/subjects/{}/versions", segment(&key.0)?), &request)?;
         // Only a look-up tells the version, which references need.
-        self.look_up(key, registry)
+        let mut failures = 0;
+        loop {
+            failures += 1;
+            match self.look_up(key, registry) {
+                Err(error) if is_not_found(&error) && pause(failures) => {}
+                found => return found,
+            }
+        }
     }
 
     fn look_up(

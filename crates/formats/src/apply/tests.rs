@@ -89,7 +89,7 @@ fn references_follow_the_versions_of_the_registry() {
     assert_eq!(lines(&first), ["Register version 2 of E", "Register version 2 of a-value"]);
     assert!(cluster.registry.latest_number("E") == Some(1) && first.schemas.matches("a-value"));
     let client = RegistryClient::of_draft(&cluster.registry);
-    first.schemas.carry_out(&first.steps, &client, &mut |_| {}).unwrap();
+    first.schemas.carry_out(&first.steps, &client, &|_| false, &mut |_| {}).unwrap();
     assert_eq!(client.version("a-value", None).unwrap().references.unwrap()[0].version, 2);
     drop(client);
     assert_eq!(lines(&plan(&grown, &cluster)), [""; 0]);

@@ -1,15 +1,11 @@
 //! Decides which steps make a topic what its line in `topics.txt` says, and which of them can do harm. `[P]`
 
+use ottla_config::seed::LOAD_MARKS;
 use ottla_config::topics_at_start::TopicAtStart;
 use ottla_config::{Scope, table};
 use ottla_types::{SortedMap, SortedSet};
 
 use super::{Action, Difference, NewTopic, Risk, Step};
-
-/// The config that a topic has while `ottla apply` loads its records, so that a later run can tell an
-/// interrupted load from a file that has grown. Kafka has no place for a note on a topic, and this value
-/// is harmless: it is one millisecond more than the default.
-pub const LOAD_MARK: (&str, &str) = ("file.delete.delay.ms", "60001");
 
 /// A topic as the cluster has it.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +16,8 @@ pub struct ClusterTopic {
     pub replicas: usize,
     /// The configs that are set on the topic itself.
     pub own_configs: SortedMap<String, String>,
+    /// The names of all configs that the cluster reports for it, with or without a value.
+    pub reported_configs: SortedSet<String>,
     /// The values that are in effect. A change of a config that is missing here counts as risky.
     pub configs: SortedMap<String, String>,
     /// True if the topic is known to have no records.
@@ -35,6 +33,19 @@ pub struct ClusterTopic {
 }
 
 impl ClusterTopic {
+    /// Returns true if it has the config by which `ottla apply` marks a load.
+    pub fn has_load_mark(&self) -> bool {
+        self.own_configs.iter().any(|(config, value)| LOAD_MARKS.contains(&(config, value)))
+    }
+
+    /// Returns true if Kafka reports this config for every topic, and this cluster does not. Redpanda accepts
+    /// such configs, and drops them.
+    pub fn lacks_config(&self, config: &str) -> bool {
+        !self.reported_configs.is_empty()
+            && !self.reported_configs.contains(config)
+            && table().get(Scope::Topic, config).is_some_and(|it| !it.internal)
+    }
+
     /// Returns true if the topic keeps all its records although it has this config.
     pub fn suspends(&self, config: &str, value: &str) -> bool {
         config == "retention.ms"
@@ -50,8 +61,10 @@ pub(super) fn left(wanted: &TopicAtStart, present: &ClusterTopic) -> Vec<Differe
         return vec![Difference::UnreadConfigs { topic: topic() }];
     }
     let others = present.own_configs.iter().filter(|(config, value)| {
+        let pair = (config.as_str(), value.as_str());
         wanted.settings.iter().all(|(key, _)| key != *config)
-            && ![LOAD_MARK, ("retention.ms", "-1")].contains(&(config.as_str(), value.as_str()))
+            && !LOAD_MARKS.contains(&pair)
+            && pair != ("retention.ms", "-1")
     });
     let difference = |(config, value): (&String, &String)| Difference::Config {
         topic: topic(),

@@ -5,8 +5,12 @@
 //! in that broker's name, so such requests are accepted. A broker also creates topics in its own
 //! name on behalf of users, and those are checked earlier: configured topics when the configuration
 //! is parsed, and a streams group's topics before they are created.
+//!
+//! The broker itself adds one of these settings to a topic that `ottla apply` is going to load.
 
 use ottla_config::seed;
+use ottla_metadata::cluster::ConfigResource;
+use ottla_metadata::controller::CreateTopic;
 use ottla_protocol::{ApiError, ErrorCode};
 use ottla_security::acl::Operation;
 
@@ -28,6 +32,26 @@ pub fn refuse<'k>(mut keys: impl Iterator<Item = &'k str>) -> Result<(), ApiErro
     match keys.find_map(seed::refusal_of_key) {
         Some(text) => Err(ApiError::new(ErrorCode::InvalidConfig, text)),
         None => Ok(()),
+    }
+}
+
+/// Suspends the retention of a new topic with the mark of `ottla apply`, if the cluster was started with a
+/// seed. Its records then stay like those of the seed. A client that may create it could also ask for
+/// `retention.ms=-1`, so this grants nothing.
+pub fn protect_applied_records(context: &RequestContext<'_>, topic: &mut CreateTopic) {
+    let own = |name: &str| topic.settings.iter().find(|it| it.0 == name)?.1.as_deref();
+    if seed::LOAD_MARKS.iter().all(|(name, value)| own(name) != Some(value))
+        || own(seed::SUSPENDED_RETENTION).is_some()
+    {
+        return;
+    }
+    let (config, image) = (context.broker.config.current(), context.broker.controller.image());
+    // A node that is only a controller has no folder, and sees what its brokers have loaded.
+    let defaults = image.settings(&ConfigResource::all_brokers());
+    let has_loaded = defaults.is_some_and(|it| it.contains_key(seed::DIGEST));
+    if seed::folder(&config).is_some() || has_loaded && !config.node().is_broker {
+        let retention = seed::retention_to_suspend(own("retention.ms"), &config);
+        topic.settings.push((seed::SUSPENDED_RETENTION.to_owned(), Some(retention)));
     }
 }
 

@@ -37,6 +37,7 @@ pub async fn handle(
         let checked = seed_keys::check(context, topic.settings.iter().map(|(key, _)| &**key));
         checked.map_err(|error| refused.push(failed(&topic.name, &error))).is_ok()
     });
+    topics.iter_mut().for_each(|topic| seed_keys::protect_applied_records(context, topic));
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     // The controller takes the topics, and the events of refusals need them.
     let requested = if context.broker.is_observed { topics.clone() } else { Vec::new() };

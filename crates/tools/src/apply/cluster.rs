@@ -62,7 +62,7 @@ pub fn read(
     // If the records cannot be read, the plan assumes the worst about them.
     let _ = look_at_records(client, folder, &mut topics);
     let registry = copy_subjects(registry, &folder.subjects.registry)?;
-    Ok(Cluster { brokers: metadata.brokers.len(), topics, registry })
+    Ok(Cluster { brokers: metadata.brokers.len(), topics, registry, hides_default_level: false })
 }
 
 /// Reads the configs of the topics. A topic whose line has none needs no permission for that.

@@ -16,14 +16,13 @@ use clap::{Parser, ValueEnum};
 use ottla_client::Client;
 use ottla_client::producer::ProducerSettings;
 use ottla_formats::apply::{
-    self, Action, Cluster, Difference, LOAD_MARK, NewTopic, Obstacle, Plan, Risk, Step,
-    last_argument,
+    self, Action, Cluster, Difference, NewTopic, Obstacle, Plan, Risk, Step, last_argument,
 };
 use ottla_formats::escape::visible;
 use ottla_formats::folder::{Folder, Topic};
 use ottla_types::SortedMap;
 
-use self::requests::Mode;
+use self::requests::{LOAD_MARK, Mode};
 use crate::client_config::ClientConfig;
 use crate::records::topic_options::ClusterOptions;
 use crate::schemas::options::{Registry, RegistryOption};
@@ -276,7 +275,7 @@ impl Session {
 
     /// Carries out the steps, and calls `done` for each. The schemas come first, because records need their ids.
     fn carry_out(&mut self, plan: &mut Plan, done: &mut dyn FnMut(&Step)) -> Result<(), Failure> {
-        plan.schemas.carry_out(&plan.steps, &self.registry, done)?;
+        plan.schemas.carry_out(&plan.steps, &self.registry, &|_| false, done)?;
         self.folder.use_schema_ids(plan.schemas.ids());
         stop_on_signals(&self.client)?;
         // Names such as `a.b` and `a_b` collide, so they can only be created in the same request.

@@ -3,7 +3,7 @@
 use std::mem::discriminant;
 
 use ottla_client::{Client, ClientError, check};
-use ottla_formats::apply::{Action, LOAD_MARK, NewTopic, Step};
+use ottla_formats::apply::{Action, NewTopic, Step};
 use ottla_protocol::Str;
 use ottla_protocol::messages::create_partitions_request::{
     CreatePartitionsRequest, CreatePartitionsTopic,
@@ -22,6 +22,7 @@ use ottla_types::{Sort as _, SortedMap};
 use crate::cluster::configs::{Resource, wait_for_changes};
 use crate::topics::visibility::wait_for_topics;
 
+pub const LOAD_MARK: (&str, &str) = ottla_config::seed::LOAD_MARKS[0];
 /// How long a broker may take for a change. It is below the request timeout of Ottla's commands.
 const TIMEOUT_MS: i32 = 9_000;
 /// Kafka creates at most 10,000 partitions in one request.
