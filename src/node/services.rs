@@ -28,6 +28,8 @@ pub(super) fn announce(parts: &BrokerParts, http: Option<&Http>, registry: Optio
     let _ = parts.services.set(Announcement {
         http: control().or_else(|| http.map(|http| own(http.address()))),
         registry: registry.map(|listener| own(listener.local_address())),
+        registry_topic: registry
+            .map(|_| parts.config.current().get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC)),
     });
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_metadata::cluster::{ClusterImage, Topic};
+use ottla_metadata::cluster::{ClusterImage, Topic, is_internal_topic};
 use tracing::info;
 
 use super::Broker;
@@ -32,7 +32,7 @@ impl Broker {
 }
 
 fn user_topics(image: &ClusterImage) -> impl Iterator<Item = &Arc<Topic>> {
-    image.topics.values().filter(|topic| !topic.name.starts_with("__"))
+    image.topics.values().filter(|topic| !is_internal_topic(&topic.name))
 }
 
 /// `[P]` A topic with the same name and another id was deleted and created.

@@ -247,6 +247,37 @@ fn layers_inside_crates_use_only_those_below_them() {
     assert_none("uses that FORBIDDEN_USES does not allow", &found);
 }
 
+/// The commands, the web UI and the crash test only parse and print, so they cannot disagree about a rule.
+#[test]
+fn front_ends_leave_admin_requests_to_the_crate_operations() {
+    const FRONT_ENDS: [&str; 3] = ["crates/tools", "crates/http", "crates/crash-test"];
+    const REQUESTS: [&str; 14] = [
+        "AlterClientQuotas",
+        "AlterConfigs",
+        "AlterShareGroupOffsets",
+        "AlterUserScramCredentials",
+        "CreateAcls",
+        "CreatePartitions",
+        "CreateTopics",
+        "DeleteAcls",
+        "DeleteGroups",
+        "DeleteRecords",
+        "DeleteTopics",
+        "DescribeConfigs",
+        "OffsetCommit",
+        "OffsetDelete",
+    ];
+    let mut found = Vec::new();
+    for source in sources(false) {
+        let is_front_end = FRONT_ENDS.iter().any(|place| source.path.starts_with(place));
+        for (number, line) in source.code().filter(|_| is_front_end) {
+            let built = REQUESTS.iter().filter(|name| line.contains(&format!("{name}Request")));
+            found.extend(built.map(|name| format!("{}:{number}: {name}", source.path.display())));
+        }
+    }
+    assert_none("admin requests outside of the crate `operations`", &found);
+}
+
 /// With an alias such as `use ottla_storage::log` in a crate's root, `crate::log` would compile and
 /// mean another crate.
 #[test]

@@ -54,6 +54,7 @@ mod streams_reset;
 mod target;
 mod test_broker;
 mod tools;
+mod topic_plans;
 mod zookeeper;
 
 use client::Client;

@@ -326,7 +326,7 @@ fn a_verb_refuses_kafkas_spellings_and_changes_nothing() {
         "groups reset-offsets g --topic t:0 --to-latest --execute=false",
         "groups reset-offsets g --topic t:0 --to-latest --exec",
         "groups reset-offsets g --topic t:0 --to-latest -execute",
-        "topics create --topic u",
+        "topics create u --topic v",
         "topics create u -partitions 2",
         "topics delete t --list",
         "topics delet t",

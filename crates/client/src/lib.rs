@@ -32,7 +32,6 @@ mod read_only;
 mod route;
 mod runtime;
 pub mod sample;
-pub mod scram;
 pub mod services;
 mod session;
 pub mod share_consumer;
@@ -48,6 +47,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{fmt, io};
 
+use bytes::Bytes;
 use ottla_network::client::Security;
 use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_protocol::messages::describe_cluster_response::{
@@ -62,7 +62,7 @@ use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataReques
 use ottla_protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponseTopic,
 };
-use ottla_protocol::{ErrorCode, Request, Str};
+use ottla_protocol::{ErrorCode, RawTaggedField, Request, Str};
 use ottla_system::sys::clock::Clock;
 use ottla_types::{Sort as _, SortedMap, SortedSet, uuid_text};
 use tokio::io::DuplexStream;
@@ -77,6 +77,7 @@ pub use self::read_only::READ_ONLY_SETTING;
 pub use self::route::is_loopback_host;
 use self::route::{Route, SEPARATE_TUNNELS};
 use self::runtime::Runtime;
+use self::services::{Announcement, SERVICES_TAG};
 
 /// Pause between retries; Kafka's `retry.backoff.ms`.
 const BACKOFF: Duration = Duration::from_millis(100);
@@ -320,8 +321,9 @@ impl Client {
         }
         // With KRaft all brokers forward, and the metadata name a random one, which this client may
         // not reach. Brokers with ZooKeeper have no quorum to describe.
-        let forwards =
-            !self.settings.controllers && self.any()?.version::<DescribeQuorumRequest>().is_ok();
+        // The local broker must get the request in any case, because only it knows the user.
+        let forwards = self.settings.local.is_some()
+            || !self.settings.controllers && self.any()?.version::<DescribeQuorumRequest>().is_ok();
         match !forwards && self.brokers.contains_key(&self.controller) {
             true => self.broker(self.controller),
             false => self.any(),
@@ -586,6 +588,24 @@ impl Client {
     /// How long a call may take with all its retries.
     pub fn api_timeout(&self) -> Duration {
         self.settings.api_timeout
+    }
+
+    /// Returns how long the client waits for one response.
+    pub fn request_timeout(&self) -> Duration {
+        self.settings.request_timeout
+    }
+
+    /// Asks a broker for its HTTP servers. Brokers other than Ottla announce nothing.
+    pub fn announcement(&mut self) -> Result<Option<Announcement>, ClientError> {
+        let mut request = DescribeClusterRequest::default();
+        request
+            .unknown_tagged_fields
+            .push(RawTaggedField { tag: SERVICES_TAG, data: Bytes::new() });
+        match self.any()?.call(&request) {
+            Ok(response) => Ok(Announcement::from_fields(&response.unknown_tagged_fields)),
+            Err(ClientError::Unserved(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// The clock.

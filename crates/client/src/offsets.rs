@@ -1,6 +1,5 @@
 //! Offsets of partitions by timestamp, and deletion of records before an offset.
 
-use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
@@ -176,22 +175,4 @@ pub fn delete_records(
 
 fn of(values: &SortedMap<TopicPartition, i64>, topic: &str, partition: i32) -> i64 {
     values.get(&TopicPartition::new(topic, partition)).copied().unwrap_or_default()
-}
-
-/// Explains the results of DeleteRecords for the partitions of one topic, if one has failed.
-pub fn why_not_emptied(results: &[(&TopicPartition, &Result<i64, ClientError>)]) -> Option<String> {
-    let (name, error) =
-        results.iter().find_map(|(name, result)| Some((name, result.as_ref().err()?)))?;
-    let done = results.iter().filter(|(_, result)| result.is_ok()).count();
-    let reason = match error.code() {
-        Some(ErrorCode::PolicyViolation) => {
-            "The topic's cleanup.policy does not include delete. Delete the topic instead, or set \
-             cleanup.policy=compact,delete first."
-                .to_owned()
-        }
-        Some(ErrorCode::InvalidTopicException) => "It is an internal topic.".to_owned(),
-        _ => error.to_string(),
-    };
-    let total = results.len();
-    Some(format!("{name} was not emptied ({done} of {total} partitions were). {reason}"))
 }

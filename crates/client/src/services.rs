@@ -17,6 +17,8 @@ pub struct Announcement {
     pub http: Option<Announced>,
     /// This is the broker's own schema registry.
     pub registry: Option<Announced>,
+    /// The topic in which that registry stores its schemas.
+    pub registry_topic: Option<String>,
 }
 
 /// An `Announced` is one HTTP server.
@@ -31,14 +33,16 @@ pub struct Announced {
 }
 
 impl Announcement {
-    /// Returns the field of the response, which has a line `NAME SCHEME ADDRESS INSTANCE` for each server.
+    /// Returns the field of the response, which has a line `NAME SCHEME ADDRESS INSTANCE` for each server,
+    /// and `registry-topic NAME`.
     pub fn to_field(&self) -> RawTaggedField {
         let servers = [("http", &self.http), ("registry", &self.registry)];
         let lines = servers.into_iter().filter_map(|(name, server)| {
             let server = server.as_ref()?;
             Some(format!("{name} {} {} {}\n", server.scheme(), server.address, server.instance))
         });
-        RawTaggedField { tag: SERVICES_TAG, data: String::from_iter(lines).into() }
+        let topic = self.registry_topic.iter().map(|name| format!("registry-topic {name}\n"));
+        RawTaggedField { tag: SERVICES_TAG, data: String::from_iter(lines.chain(topic)).into() }
     }
 
     /// Reads the tagged fields of a response. It returns `None` if the broker announces nothing.
@@ -51,7 +55,9 @@ impl Announcement {
             let address = words.next()?.parse().ok()?;
             Some(Announced { address, has_tls, instance: words.next()?.to_owned() })
         };
-        Some(Self { http: server("http "), registry: server("registry ") })
+        let topic = text.lines().find_map(|line| line.strip_prefix("registry-topic "));
+        let registry_topic = topic.map(str::to_owned);
+        Some(Self { http: server("http "), registry: server("registry "), registry_topic })
     }
 }
 

@@ -6,12 +6,14 @@ use std::time::Duration;
 use hyper::header::{CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
 use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
-use ottla_client::{Client, ClientSettings, check, offsets};
+use ottla_client::{Client, ClientSettings, offsets};
 use ottla_formats::schemas::login::Login;
 use ottla_formats::schemas::{Decoder, RegistryClient, RemoteRegistry, Server};
 use ottla_network::HttpClient;
+use ottla_operations::plan::Mode;
+use ottla_operations::topics::NewTopic;
+use ottla_operations::topics::requests::create_one;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use ottla_system::sys::clock::{SystemClock, wall_now, within};
 use ottla_types::{SortedMap, TopicPartition};
 use serde_json::{Value, json};
@@ -113,22 +115,13 @@ impl Control {
 
     /// Creates an input topic with at least this many partitions, unless it exists.
     pub fn ensure_topic(&mut self, name: &str, partitions: i32) -> Result<(), Error> {
-        let topic = CreatableTopic {
-            name: name.into(),
-            num_partitions: partitions.max(PARTITIONS),
-            replication_factor: -1,
-            ..Default::default()
-        };
-        let timeout_ms = TIMEOUT.as_millis() as i32;
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms, ..Default::default() };
-        for result in self.client.call(&request)?.topics {
-            if result.error_code != ErrorCode::TopicAlreadyExists.code() {
-                check(result.error_code, result.error_message.as_ref()).map_err(|error| {
-                    Error::Usage(format!(
-                        "the topic {name:?} of --input cannot be created: {error}"
-                    ))
-                })?;
-            }
+        let partitions = Some(partitions.max(PARTITIONS));
+        let topic = NewTopic { partitions, ..NewTopic::named(name) };
+        if let Err(error) = create_one(&mut self.client, &topic, Mode::Run)
+            && error.code() != Some(ErrorCode::TopicAlreadyExists)
+        {
+            let text = format!("the topic {name:?} of --input cannot be created: {error}");
+            return Err(Error::Usage(text));
         }
         let settings = ProducerSettings {
             is_idempotent: false,

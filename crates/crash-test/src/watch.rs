@@ -436,7 +436,7 @@ fn stable_offsets(
     let mut names = SortedSet::new();
     for topic in control.client.topics()? {
         let name = topic.name.as_deref().unwrap_or_default();
-        if !topic.is_internal && name != "_schemas" {
+        if !ottla_operations::topics::is_internal(name, topic.is_internal) {
             names.extend(
                 topic.partitions.iter().map(|it| TopicPartition::new(name, it.partition_index)),
             );

@@ -9,6 +9,18 @@
 //! |---|---|
 //! | write records to a topic | [`mod@write`] |
 //! | copy records from one topic to another | [`copy`] |
+//! | create, change, empty or delete topics | [`topics`] |
+//! | read or change configs | [`configs`] |
+//! | manage SCRAM users, ACLs or quotas | [`users`], [`acls`], [`quotas`] |
 
+pub mod acls;
+mod batches;
+pub mod change;
+pub mod configs;
 pub mod copy;
+pub mod plan;
+pub mod quotas;
+pub mod topics;
+pub mod typed;
+pub mod users;
 pub mod write;

@@ -8,6 +8,7 @@
 //! as Kafka's tools; see `everyday`.
 
 mod apply;
+mod changes;
 mod client_config;
 mod cluster;
 mod console;

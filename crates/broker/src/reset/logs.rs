@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use ottla_metadata::cluster::is_internal_topic;
 use ottla_storage::log_manager::LogStore;
 use ottla_system::sys::clock::within;
 use ottla_system::sys::tasks::blocking;
 use ottla_types::{Offset, SortedSet};
 
-use super::topics::{is_internal, survives_reset};
+use super::topics::survives_reset;
 use crate::BrokerParts;
 use crate::on_demand::PEER_TIMEOUT;
 use crate::steps::{StepError, StepResult, committed};
@@ -22,7 +23,7 @@ pub(super) async fn delete_all_records(
     led.retain(|replica| {
         let topic = &replica.name().topic;
         let stays =
-            is_internal(topic) || survives_reset(&config, topic) || spared.contains(&**topic);
+            is_internal_topic(topic) || survives_reset(&config, topic) || spared.contains(&**topic);
         replica.is_leader() && !stays
     });
     within(PEER_TIMEOUT, committed(&led)).await.ok_or(StepError::Retry)?;

@@ -6,9 +6,7 @@ use std::sync::Arc;
 
 use ottla_config::topics_at_start::TopicAtStart;
 use ottla_config::{Config, keys};
-use ottla_coordinator::GROUP_TOPIC;
-use ottla_coordinator::share::SHARE_STATE_TOPIC;
-use ottla_coordinator::transaction::TRANSACTION_TOPIC;
+use ottla_metadata::cluster::is_internal_topic;
 use ottla_metadata::controller::{CreateTopic, CreateTopics, DeleteTopics, TopicRef};
 use ottla_protocol::messages::metadata_response::MetadataResponse;
 use ottla_protocol::{ApiError, ErrorCode};
@@ -35,11 +33,6 @@ pub const TOPICS_PER_CREATION: usize =
 /// The topic in which a standalone schema registry, such as Confluent's, stores its schemas by
 /// default.
 const DEFAULT_SCHEMAS_TOPIC: &str = "_schemas";
-
-/// True for the topics of the group, transaction and share coordinators.
-pub fn is_internal(topic: &str) -> bool {
-    [GROUP_TOPIC, TRANSACTION_TOPIC, SHARE_STATE_TOPIC].contains(&topic)
-}
 
 /// `[P]` True for the topics that no reset deletes, because they describe state outside the cluster.
 ///
@@ -101,7 +94,7 @@ async fn replace_topics(
     let stays = |name: &str| survives_reset(&config, name) || spared.contains(name);
     old.retain(|topic| !stays(&topic.name));
     // Delete the internal topics first, so that old transactions write no markers to new topics.
-    old.order_by_key(|topic| !is_internal(&topic.name));
+    old.order_by_key(|topic| !is_internal_topic(&topic.name));
     deleted.extend(old.iter().map(|topic| topic.id));
     created.clear();
     for topics in old.chunks(TOPICS_PER_DELETION) {

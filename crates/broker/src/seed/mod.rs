@@ -74,5 +74,5 @@ pub fn end_of_seed(
 
 /// True for the topics that a seed must not contain, because a reset does not simply empty them.
 pub fn is_internal(config: &Config, topic: &str) -> bool {
-    topics::is_internal(topic) || topics::survives_reset(config, topic)
+    ottla_metadata::cluster::is_internal_topic(topic) || topics::survives_reset(config, topic)
 }

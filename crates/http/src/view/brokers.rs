@@ -1,6 +1,7 @@
 //! The settings and log directories of brokers.
 
-use ottla_metadata::cluster::{ResourceType, Topic};
+use ottla_metadata::cluster::Topic;
+use ottla_operations::configs::Resource;
 use ottla_protocol::messages::describe_log_dirs_request::{
     DescribableLogDirTopic, DescribeLogDirsRequest,
 };
@@ -40,7 +41,7 @@ pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Broker, Refusa
     let cluster = ottla_security::acl::ResourceType::Cluster;
     let mut settings = Vec::new();
     if source.allows(Operation::DescribeConfigs, cluster, CLUSTER_NAME) {
-        settings = settings::list(source, ResourceType::Broker, &query.id.to_string())?;
+        settings = settings::list(source, &Resource::Broker(query.id.to_string()))?;
         if !source.may_describe_cluster() {
             return Ok(Broker { directories: Vec::new(), settings });
         }

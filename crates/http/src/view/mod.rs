@@ -19,7 +19,6 @@ mod history;
 mod list;
 pub mod matches;
 mod merge;
-mod names;
 mod origins;
 mod overview;
 mod produce;
@@ -331,8 +330,8 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "subjects" => json(&schemas::list(source, &parsed(query)?)?),
         // GET /api/subject name [version]: Returns a subject's versions, and the schema of one version.
         "subject" => json(&schemas::describe(source, &parsed(query)?)?),
-        // GET /api/acls [filter] [skip]: Lists one page of ACLs.
-        "acls" => json(&acls::list(&mut source.client, &parsed(query)?)?),
+        // GET /api/acls [filter] [user] [skip]: Lists one page of ACLs, or of those that apply to one user.
+        "acls" => json(&acls::list(&mut source.client, query)?),
         // GET /api/users [filter] [skip]: Lists one page of SCRAM users.
         "users" => json(&users::list(&mut source.client, &parsed(query)?)?),
         // GET /api/quotas [filter] [skip]: Lists one page of quotas.

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use ottla_client::ClientError;
 use ottla_client::offsets::{EARLIEST, LATEST, list_offsets};
 use ottla_config::keys;
-use ottla_metadata::cluster::{PartitionRegistration, ResourceType, Topic};
+use ottla_metadata::cluster::{PartitionRegistration, Topic};
+use ottla_operations::configs::Resource;
+use ottla_operations::topics::REGISTRY_TOPIC;
 use ottla_security::acl::Operation;
 use ottla_types::{BrokerId, SortedMap, TopicPartition, uuid_text};
 use serde::{Deserialize, Serialize};
@@ -46,10 +48,12 @@ pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<Value, Refusal
     let image = Arc::clone(&source.image);
     let schemas = source.broker.parts.config.current().get(keys::OTTLA_SCHEMA_REGISTRY_TOPIC);
     let is_wanted = |topic: &&Topic| {
-        (query.internal || !topic.name.starts_with("__"))
-            && !(query.hides_schemas && *topic.name == *schemas)
-            && query.is_part_of(&topic.name)
-            && source.may_describe_topic(&topic.name)
+        let is_schemas = [&*schemas, REGISTRY_TOPIC].contains(&&*topic.name);
+        let is_hidden = match is_schemas {
+            true => query.hides_schemas,
+            false => !query.internal && is_internal(source, &topic.name),
+        };
+        !is_hidden && query.is_part_of(&topic.name) && source.may_describe_topic(&topic.name)
     };
     let wanted = image.topics.values().map(|topic| &**topic).filter(is_wanted).collect();
     let list = query.cut(wanted, PAGE_ROWS, |mut topics: Vec<&Topic>| {
@@ -186,7 +190,7 @@ pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, R
     let topic = source.topic(Operation::Describe, &query.name)?;
     let kind = ottla_security::acl::ResourceType::Topic;
     let settings = match source.allows(Operation::DescribeConfigs, kind, &topic.name) {
-        true => settings::list(source, ResourceType::Topic, &topic.name)?,
+        true => settings::list(source, &Resource::Topic(topic.name.to_string()))?,
         false => Vec::new(),
     };
     let sizes = sizes(source, &[&topic]);

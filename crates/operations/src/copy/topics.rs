@@ -1,25 +1,24 @@
 //! What a copy asks about its two topics, and how it creates the target.
 
 use ottla_client::offsets::log_offsets;
-use ottla_client::producer::{ProducerSettings, configs_request, max_size};
-use ottla_client::{Client, ClientError, check, metadata_request};
-use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::create_topics_request::{
-    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-};
+use ottla_client::producer::{ProducerSettings, max_size};
+use ottla_client::{Client, ClientError};
 use ottla_records::batch::HEADER_LEN;
 use ottla_records::compression::{Codec, Compression};
 use ottla_types::{SortedMap, TopicPartition};
 
 use super::buffer::RecordBuffer;
 use super::{CopyError, CopySource, CopyTarget, Ranges, Result};
+use crate::configs::{self, Resource};
+use crate::plan::Mode;
+use crate::topics::NewTopic;
+use crate::topics::requests::create_one;
 
 const SIZE_LIMIT: &str = "max.message.bytes";
 /// A new topic gets these configs of the source.
 const COPIED_CONFIGS: [&str; 2] = ["cleanup.policy", SIZE_LIMIT];
 /// This is Kafka's default of `max.message.bytes`, which goes with that of `max.request.size`.
 const USUAL_SIZE_LIMIT: usize = 1_048_588;
-const CREATION_TIMEOUT_MS: i32 = 30_000;
 
 /// Returns the parts of the ranges that still exist, up to the first open transaction of each partition.
 pub fn committed_part(
@@ -56,12 +55,12 @@ pub(super) struct SourceConfigs(SortedMap<String, String>);
 
 impl SourceConfigs {
     pub fn read(source: &mut CopySource) -> Result<Self> {
-        let request = configs_request(&source.topic, Some(&COPIED_CONFIGS));
-        let results = match source.client.retry(|client| client.call(&request)) {
-            Err(ClientError::Unserved(_)) => Vec::new(),
-            response => response.map_err(CopyError::of_source)?.results,
+        let resource = Resource::Topic(source.topic.clone());
+        let described = match configs::describe(&mut source.client, &[resource], false) {
+            Err(error) if configs::are_hidden(&error) => Vec::new(),
+            described => described.map_err(CopyError::of_source)?,
         };
-        let entries = results.iter().flat_map(|it| &it.configs);
+        let entries = described.iter().flatten();
         let entries = entries.filter(|it| COPIED_CONFIGS.contains(&&*it.name));
         let pairs =
             entries.filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string())));
@@ -98,38 +97,9 @@ impl SourceConfigs {
         partitions: i32,
         is_dry_run: bool,
     ) -> Result<()> {
-        let configs = self.0.iter().map(|(name, value)| CreatableTopicConfig {
-            name: name.as_str().into(),
-            value: Some(value.as_str().into()),
-            ..Default::default()
-        });
-        let new = CreatableTopic {
-            name: topic.into(),
-            num_partitions: partitions,
-            replication_factor: -1,
-            configs: configs.collect(),
-            ..Default::default()
-        };
-        let request = CreateTopicsRequest {
-            topics: vec![new],
-            timeout_ms: CREATION_TIMEOUT_MS,
-            validate_only: is_dry_run,
-            ..Default::default()
-        };
-        let created = client.retry(|client| {
-            let results = client.call_controller(&request)?.topics;
-            results.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
-        });
-        created.map_err(CopyError::of_target)?;
-        if !is_dry_run {
-            let denied = ErrorCode::TopicAuthorizationFailed.code();
-            client.wait_until_visible(&metadata_request(Some(&[topic]), false), &|response| {
-                response
-                    .topics
-                    .iter()
-                    .all(|it| it.error_code == denied || !it.partitions.is_empty())
-            });
-        }
-        Ok(())
+        let configs = self.0.clone().into_iter().collect();
+        let new = NewTopic { partitions: Some(partitions), configs, ..NewTopic::named(topic) };
+        let mode = if is_dry_run { Mode::Preview } else { Mode::Run };
+        create_one(client, &new, mode).map(drop).map_err(CopyError::of_target)
     }
 }

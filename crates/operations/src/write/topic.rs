@@ -2,31 +2,26 @@
 
 use std::time::Duration;
 
-use ottla_client::producer::{Producer, SampleSize, configs_request};
-use ottla_client::{Client, ClientError, check};
+use ottla_client::producer::{Producer, SampleSize};
+use ottla_client::{Client, ClientError};
 use ottla_formats::key_type::KeyType;
 use ottla_formats::placement::{KeyPlacer, KeySample, MAX_PARTITIONS};
 use ottla_formats::reader::check_partition;
 use ottla_formats::schemas::{Part, SchemaId};
 use ottla_formats::timestamps::Timestamps;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::create_partitions_request::{
-    CreatePartitionsRequest, CreatePartitionsTopic,
-};
-use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use ottla_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
 use ottla_types::{SortedMap, Timestamp};
 
 use super::outcome::Findings;
 use super::{Choice, Problem, Result};
+use crate::configs::{self, Resource};
+use crate::plan::Mode;
+use crate::topics::requests::{NewPartitions, add_partitions, create_one};
+use crate::topics::{NewTopic, all_succeeded};
 
 /// The producer of a new topic must notice added partitions after this time.
 pub const METADATA_MAX_AGE: Duration = Duration::from_millis(500);
 const GROWTH_TIMEOUT: Duration = Duration::from_secs(30);
-/// A broker may not know a topic that was just created, so it is asked this often.
-const CONFIG_ATTEMPTS: usize = 20;
 const CONFIG_PAUSE: Duration = Duration::from_millis(100);
 /// The first sample is small, because it usually shows the hash. Otherwise each key counts.
 const FIRST_SAMPLE: SampleSize =
@@ -35,8 +30,6 @@ const SECOND_SAMPLE: SampleSize =
     SampleSize { partitions: 1000, partition_bytes: 2 << 20, bytes: 16 << 20 };
 /// Binary data can look like a new schema id in each record, so a sample keeps only this many of each part.
 const MAX_RECENT_IDS: usize = 20;
-/// This is the resource type of a topic in requests about configs.
-const TOPIC_RESOURCE: i8 = 2;
 
 /// What a topic's newest records show.
 #[derive(Default)]
@@ -270,22 +263,10 @@ impl Topic {
         if let Some(configs) = self.configs {
             return Ok(configs);
         }
-        let mut found = SortedMap::new();
-        for _ in (0..CONFIG_ATTEMPTS).filter(|_| self.is_open) {
-            match producer.topic_configs() {
-                Err(ClientError::Stopped) => return Err(ClientError::Stopped.into()),
-                Err(error)
-                    if self.is_new && error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
-                {
-                    producer.client().pause(CONFIG_PAUSE);
-                }
-                // The user may lack the right to see them.
-                result => {
-                    found = result.unwrap_or_default();
-                    break;
-                }
-            }
-        }
+        let found = match self.is_open {
+            true => self.read_configs(producer)?,
+            false => SortedMap::new(),
+        };
         let setting = |name: &str| found.get(name).map(String::as_str);
         let configs = Configs {
             timestamps: Timestamps::from_configs(&setting),
@@ -296,6 +277,25 @@ impl Topic {
         };
         self.configs = self.is_open.then_some(configs);
         Ok(configs)
+    }
+
+    /// Returns no configs only if the broker will never show them. After any other error, the checks that need
+    /// them must not be skipped.
+    fn read_configs<T>(&self, producer: &mut Producer<T>) -> Result<SortedMap<String, String>> {
+        let deadline = producer.client().clock().monotonic() + producer.client().api_timeout();
+        loop {
+            let error = match producer.topic_configs() {
+                Err(error) if !configs::are_hidden(&error) => error,
+                result => return Ok(result.unwrap_or_default()),
+            };
+            // A broker may not know a topic that was just created.
+            let may_pass =
+                error.may_pass() || error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+            if !may_pass || producer.client().clock().monotonic() >= deadline {
+                return Err(error.into());
+            }
+            producer.client().pause(CONFIG_PAUSE);
+        }
     }
 
     /// Returns true if the topic is known to be compacted.
@@ -369,18 +369,9 @@ impl Topic {
     }
 
     fn grow<T>(&self, producer: &mut Producer<T>, count: i32) -> Result<(), ClientError> {
-        let name = self.name.clone().into();
-        let topic = CreatePartitionsTopic { name, count, assignments: None, ..Default::default() };
-        let request = CreatePartitionsRequest {
-            topics: vec![topic],
-            timeout_ms: GROWTH_TIMEOUT.as_millis() as i32,
-            ..Default::default()
-        };
         let mut client = producer.client().fork();
-        client.retry(|client| {
-            let results = client.call_controller(&request)?.results;
-            results.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
-        })?;
+        let new = NewPartitions { topic: &self.name, count, assignments: None };
+        all_succeeded(add_partitions(&mut client, &[new], Mode::Run))?;
         let deadline = client.clock().monotonic() + GROWTH_TIMEOUT;
         while producer.partition_count() < count {
             if client.clock().monotonic() >= deadline {
@@ -394,38 +385,11 @@ impl Topic {
 
 /// Sets a config of a topic, and waits until all brokers have it.
 fn set_config(client: &Client, topic: &str, name: &str, value: &str) -> Result<(), ClientError> {
-    let config =
-        AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() };
-    let resource = AlterConfigsResource {
-        resource_type: TOPIC_RESOURCE,
-        resource_name: topic.into(),
-        configs: vec![config],
-        ..Default::default()
-    };
-    let request =
-        IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-    let mut client = client.fork();
-    client.retry(|client| {
-        let responses = client.call(&request)?.responses;
-        responses.iter().try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
-    })?;
-    client.wait_until_visible(&configs_request(topic, Some(&[name])), &|response| {
-        let mut entries = response.results.iter().flat_map(|it| &it.configs);
-        entries.all(|entry| entry.value.as_deref() == Some(value))
-    });
-    Ok(())
+    let added = SortedMap::from_iter([(name.to_owned(), value.to_owned())]);
+    configs::alter(&mut client.fork(), &Resource::Topic(topic.to_owned()), &added, &[])
 }
 
 /// Returns the number of partitions that the broker would give to this new topic.
 fn default_count(client: &mut Client, topic: &str) -> Option<i32> {
-    let (name, num_partitions, replication_factor) = (topic.into(), -1, -1);
-    let topic = CreatableTopic { name, num_partitions, replication_factor, ..Default::default() };
-    let request = CreateTopicsRequest {
-        topics: vec![topic],
-        timeout_ms: GROWTH_TIMEOUT.as_millis() as i32,
-        validate_only: true,
-        ..Default::default()
-    };
-    let response = client.call_controller(&request).ok()?;
-    response.topics.first().map(|it| it.num_partitions).filter(|count| *count > 0)
+    create_one(client, &NewTopic::named(topic), Mode::Preview).ok()?.partitions
 }

@@ -8,14 +8,14 @@ use ottla_formats::folder::Folder;
 use ottla_formats::schemas::client::{context_of, invalid, segment};
 use ottla_formats::schemas::listing::Listing;
 use ottla_formats::schemas::{RegistryClient, RegistryError, subject_reader as reader};
+use ottla_operations::configs::{Entry, Resource, describe_each};
+use ottla_operations::topics::is_internal;
 use ottla_protocol::ErrorCode;
 use ottla_registry::Draft;
 use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
 use crate::Failure;
-use crate::cluster::configs::{Entry, Resource, describe_each};
 use crate::records::topic_options::{explain, look_up_cluster};
-use crate::topics::names::is_internal;
 
 /// The source of a config that is set on the topic itself, in DescribeConfigs.
 const OWN: i8 = 1;
@@ -25,9 +25,6 @@ const DEFAULT: i8 = 5;
 const TOPICS_PER_REQUEST: usize = 500;
 /// A topic counts as having keys if a record in this many last offsets of a partition has one.
 const SAMPLED_OFFSETS: i64 = 1000;
-/// The internal topics that a cluster creates when they are first needed.
-const KAFKAS_TOPICS: [&str; 3] =
-    ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
 type Topics = SortedMap<String, ClusterTopic>;
 
@@ -39,9 +36,7 @@ pub fn read(
 ) -> Result<Cluster, Failure> {
     let metadata = look_up_cluster(client)?;
     client.remember_leaders(&metadata);
-    if let Some(name) =
-        folder.topics.keys().find(|it| is_internal(it, KAFKAS_TOPICS.contains(&it.as_str())))
-    {
+    if let Some(name) = folder.topics.keys().find(|it| is_internal(it, false)) {
         return Err(Failure::Message(folder.topic_error(name, format!("{name} is internal"))));
     }
     let mut topics = Topics::new();
@@ -69,8 +64,10 @@ pub fn read(
 fn read_configs(client: &mut Client, folder: &Folder, topics: &mut Topics) -> Result<(), Failure> {
     let mut wanted = Vec::from_iter(topics.iter_mut());
     for some in wanted.chunks_mut(TOPICS_PER_REQUEST) {
-        let resources = some.iter().map(|(name, _)| Resource::Topic((*name).clone())).collect();
-        for ((name, topic), entries) in some.iter_mut().zip(describe_each(client, resources, true)?)
+        let resources: Vec<_> =
+            some.iter().map(|(name, _)| Resource::Topic((*name).clone())).collect();
+        for ((name, topic), entries) in
+            some.iter_mut().zip(describe_each(client, &resources, true)?)
         {
             let is_denied =
                 |it: &ClientError| it.code() == Some(ErrorCode::TopicAuthorizationFailed);

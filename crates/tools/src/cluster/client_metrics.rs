@@ -2,10 +2,10 @@
 
 use clap::Parser;
 use ottla_client::Client;
+use ottla_operations::configs::{self, Resource};
 use ottla_types::{SortedMap, uuid_text};
 use uuid::Uuid;
 
-use super::configs::{self, Resource};
 use crate::{Connect, Console, Failure, Given, Tool};
 
 /// Shows and changes subscriptions, which tell clients what metrics to send and how often.
@@ -108,7 +108,7 @@ impl Options {
             writeln!(console.out, "Deleted client metrics config for {name}.")?;
             return Ok(());
         }
-        let mut names = configs::existing(client, "client-metrics")?;
+        let mut names = super::configs::existing(client, "client-metrics")?;
         if self.list {
             writeln!(console.out, "{}", names.join("\n"))?;
             return Ok(());
@@ -135,7 +135,7 @@ impl Options {
 /// All settings of a subscription.
 fn settings(client: &mut Client, name: &str) -> Result<Vec<(String, String)>, Failure> {
     let resource = Resource::ClientMetrics(name.to_owned());
-    let entries = configs::describe(client, vec![resource], false)?;
+    let entries = configs::describe(client, &[resource], false)?;
     let entries = entries.into_iter().flatten().map(|entry| {
         (entry.name.to_string(), entry.value.map_or_else(String::new, |value| value.to_string()))
     });

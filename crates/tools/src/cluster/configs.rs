@@ -6,26 +6,14 @@ use clap::Parser;
 use ottla_client::{Client, ClientError, check};
 use ottla_config::holds_credentials;
 use ottla_metadata::controller::invalid_name;
-use ottla_protocol::messages::describe_configs_request::{
-    DescribeConfigsRequest, DescribeConfigsResource,
-};
-use ottla_protocol::messages::describe_configs_response::{
-    DescribeConfigsResourceResult, DescribeConfigsResponse,
-};
-use ottla_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
-use ottla_protocol::messages::incremental_alter_configs_response::IncrementalAlterConfigsResponse;
+use ottla_operations::configs::{Resource, alter, describe};
 use ottla_protocol::messages::list_config_resources_request::ListConfigResourcesRequest;
 use ottla_protocol::messages::list_config_resources_response::ListConfigResourcesResponse;
-use ottla_protocol::{ErrorCode, Request, Str};
+use ottla_protocol::{ErrorCode, Str};
 use ottla_types::{JavaTrim as _, Sort as _, SortedMap};
 
 use crate::security::{quotas, scram};
 use crate::{ConnectToAny, Console, Failure, Given, Tool, read_properties, zookeeper};
-
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 
 /// Shows and changes settings, quotas and SCRAM passwords while the cluster runs.
 #[derive(Debug, Parser)]
@@ -102,123 +90,17 @@ pub struct Options {
 const TYPES: [&str; 8] =
     ["broker-loggers", "topics", "clients", "users", "brokers", "ips", "client-metrics", "groups"];
 
-/// A setting as a broker describes it.
-pub type Entry = DescribeConfigsResourceResult;
-
-/// The resource that settings belong to. An empty broker id stands for the defaults of all.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Resource {
-    Topic(String),
-    Broker(String),
-    BrokerLogger(String),
-    ClientMetrics(String),
-    Group(String),
-}
-
-impl Resource {
-    fn new(kind: &str, name: &str) -> Option<Self> {
-        let name = name.to_owned();
-        Some(match kind {
-            "topics" => Self::Topic(name),
-            "brokers" => Self::Broker(name),
-            "broker-loggers" => Self::BrokerLogger(name),
-            "client-metrics" => Self::ClientMetrics(name),
-            "groups" => Self::Group(name),
-            _ => return None,
-        })
-    }
-
-    /// The type in requests, the name, and the source of the resource's own settings in responses.
-    fn parts(&self) -> (i8, &str, i8) {
-        match self {
-            Self::Topic(name) => (2, name, 1),
-            Self::Broker(name) => (4, name, if name.is_empty() { 3 } else { 2 }),
-            Self::BrokerLogger(name) => (8, name, 6),
-            Self::ClientMetrics(name) => (16, name, 7),
-            Self::Group(name) => (32, name, 8),
-        }
-    }
-
-    /// The broker that must get the request.
-    fn broker(&self) -> Option<i32> {
-        match self {
-            Self::Broker(name) | Self::BrokerLogger(name) => name.parse().ok(),
-            _ => None,
-        }
-    }
-}
-
-/// Sends a request for a resource to the right broker.
-fn ask<Q: Request>(
-    client: &mut Client,
-    broker: Option<i32>,
-    request: &Q,
-) -> Result<Q::Response, ClientError> {
-    match broker {
-        Some(broker) => client.call_broker(broker, request),
-        None => client.call(request),
-    }
-}
-
-/// The settings of each resource.
-pub fn describe(
-    client: &mut Client,
-    resources: Vec<Resource>,
-    include_synonyms: bool,
-) -> Result<Vec<Vec<Entry>>, ClientError> {
-    describe_each(client, resources, include_synonyms)?.into_iter().collect()
-}
-
-/// The same with a result for each resource, of which the cluster may refuse some.
-pub fn describe_each(
-    client: &mut Client,
-    resources: Vec<Resource>,
-    include_synonyms: bool,
-) -> Result<Vec<Result<Vec<Entry>, ClientError>>, ClientError> {
-    let mut by_broker = SortedMap::<Option<i32>, Vec<usize>>::new();
-    for (index, resource) in resources.iter().enumerate() {
-        by_broker.entry(resource.broker()).or_default().push(index);
-    }
-    let mut found = vec![Ok(Vec::new()); resources.len()];
-    for (broker, indexes) in by_broker {
-        let asked = indexes.iter().filter_map(|index| resources.get(*index)).map(|resource| {
-            let (resource_type, name, _) = resource.parts();
-            DescribeConfigsResource {
-                resource_type,
-                resource_name: name.into(),
-                configuration_keys: None,
-                ..Default::default()
-            }
-        });
-        let request = DescribeConfigsRequest {
-            resources: asked.collect(),
-            include_synonyms,
-            ..Default::default()
-        };
-        let answer = client.retry(|client| {
-            let answer: DescribeConfigsResponse = ask(client, broker, &request)?;
-            for result in &answer.results {
-                if let Err(error) = check(result.error_code, result.error_message.as_ref())
-                    && error.may_pass()
-                {
-                    return Err(error);
-                }
-            }
-            Ok(answer)
-        })?;
-        for index in indexes {
-            let Some((kind, name, _)) = resources.get(index).map(Resource::parts) else { continue };
-            let result = answer
-                .results
-                .iter()
-                .find(|result| result.resource_type == kind && *result.resource_name == *name);
-            if let Some(result) = result {
-                found[index] = check(result.error_code, result.error_message.as_ref())
-                    .map(|()| result.configs.clone());
-            }
-        }
-    }
-    Ok(found)
+/// Returns the resource that has the settings of this kind of entity. Users, clients and addresses have none.
+fn resource(kind: &str, name: &str) -> Option<Resource> {
+    let name = name.to_owned();
+    Some(match kind {
+        "topics" => Resource::Topic(name),
+        "brokers" => Resource::Broker(name),
+        "broker-loggers" => Resource::BrokerLogger(name),
+        "client-metrics" => Resource::ClientMetrics(name),
+        "groups" => Resource::Group(name),
+        _ => return None,
+    })
 }
 
 /// A value, or `null`.
@@ -475,7 +357,7 @@ impl Options {
             (Some(kind), Some(name)) => (kind.as_str(), name.as_str()),
             _ => return Ok(()),
         };
-        match Resource::new(kind, name) {
+        match resource(kind, name) {
             Some(resource) => {
                 if kind == "broker-loggers" {
                     check_loggers(client, &resource, added.keys().chain(&deleted))?;
@@ -509,7 +391,7 @@ impl Options {
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
         let kind = entities.kinds.first().map_or("", String::as_str);
-        if Resource::new(kind, "").is_none() {
+        if resource(kind, "").is_none() {
             quotas::describe(client, &entities.kinds, &entities.names, console)?;
             let user = entities.names.first().map(String::as_str);
             if entities.kinds == ["users"] && user != Some("") {
@@ -541,16 +423,16 @@ impl Options {
                 names
             }
         };
-        let resources: Vec<_> = names.iter().filter_map(|name| Resource::new(kind, name)).collect();
-        let described = describe(client, resources.clone(), true)?;
+        let resources: Vec<_> = names.iter().filter_map(|name| resource(kind, name)).collect();
+        let described = describe(client, &resources, true)?;
         for (resource, mut entries) in resources.iter().zip(described) {
-            let (_, name, own) = resource.parts();
+            let name = resource.name();
             let which = if self.all { "All" } else { "Dynamic" };
             match name {
                 "" => writeln!(console.out, "Default configs for {kind} in the cluster are:")?,
                 _ => writeln!(console.out, "{which} configs for {one} {name} are:")?,
             }
-            entries.retain(|entry| self.all || entry.config_source == own);
+            entries.retain(|entry| self.all || resource.owns(entry));
             entries.order_by(|a, b| a.name.cmp(&b.name));
             for entry in &entries {
                 let synonyms = entry.synonyms.iter().map(|other| {
@@ -611,100 +493,12 @@ fn check_loggers<'k>(
     resource: &Resource,
     mut keys: impl Iterator<Item = &'k String>,
 ) -> Result<(), Failure> {
-    let loggers = describe(client, vec![resource.clone()], false)?;
+    let loggers = describe(client, std::slice::from_ref(resource), false)?;
     let is_unknown = |key: &&String| !loggers.iter().flatten().any(|entry| *entry.name == ***key);
     match keys.find(is_unknown) {
         Some(key) => Err(Failure::Message(format!("Invalid broker logger(s): {key}"))),
         None => Ok(()),
     }
-}
-
-/// Adds and deletes settings of a resource.
-pub fn alter(
-    client: &mut Client,
-    resource: &Resource,
-    added: &SortedMap<String, String>,
-    deleted: &[String],
-) -> Result<(), ClientError> {
-    let changes_address = added.keys().chain(deleted).any(|key| key == "advertised.listeners");
-    let deleted = deleted.iter().map(|key| (key, DELETE, ""));
-    let added = added.iter().map(|(key, value)| (key, SET, value.as_str()));
-    let changes = deleted.chain(added).map(|(key, config_operation, value)| AlterableConfig {
-        name: key.as_str().into(),
-        config_operation,
-        value: Some(value.into()),
-        ..Default::default()
-    });
-    let (resource_type, name, _) = resource.parts();
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![AlterConfigsResource {
-            resource_type,
-            resource_name: name.into(),
-            configs: changes.collect(),
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
-    // Among controllers, only the active one changes settings, but each has its own loggers.
-    let is_local = !client.uses_controllers() || matches!(resource, Resource::BrokerLogger(_));
-    let broker = resource.broker().filter(|_| is_local);
-    client.retry(|client| {
-        // A wrong address must not prevent its own repair. Another bootstrap server would refuse.
-        let broker = broker.filter(|id| !changes_address || client.broker(*id).is_ok());
-        let answer: IncrementalAlterConfigsResponse = ask(client, broker, &request)?;
-        let mut results = answer.responses.iter();
-        results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
-    })?;
-    for altered in &request.resources {
-        wait_for_changes(client, resource, &altered.configs);
-    }
-    Ok(())
-}
-
-/// Waits until the brokers show these changes of a resource.
-pub fn wait_for_changes(client: &mut Client, resource: &Resource, changes: &[AlterableConfig]) {
-    // A node changes its loggers itself, before it responds.
-    if matches!(resource, Resource::BrokerLogger(_)) {
-        return;
-    }
-    let (resource_type, name, _) = resource.parts();
-    let resources = vec![DescribeConfigsResource {
-        resource_type,
-        resource_name: name.into(),
-        configuration_keys: Some(changes.iter().map(|change| change.name.clone()).collect()),
-        ..Default::default()
-    }];
-    let request = DescribeConfigsRequest { resources, ..Default::default() };
-    client.wait_until_visible_on(resource.broker(), &request, &|response| {
-        let mut results = response.results.iter().filter(|result| result.error_code == 0);
-        results.all(|result| changes.iter().all(|change| shows(resource, &result.configs, change)))
-    });
-}
-
-/// True if the described settings of a resource include a change.
-fn shows(resource: &Resource, entries: &[Entry], change: &AlterableConfig) -> bool {
-    let (_, _, own_source) = resource.parts();
-    let entry = entries.iter().find(|it| it.name == change.name && it.config_source == own_source);
-    match entry {
-        None => change.config_operation == DELETE,
-        Some(_) if change.config_operation == DELETE => false,
-        // A password is described without its value.
-        Some(entry) => entry.value.as_deref().is_none_or(|described| {
-            normalized(described) == normalized(change.value.as_deref().unwrap_or_default())
-        }),
-    }
-}
-
-/// Brokers describe a value as they have parsed it: `0.50` as `0.5`, and `a, b, a` as `a,b`.
-fn normalized(value: &str) -> Vec<String> {
-    let mut items = Vec::new();
-    for text in value.split(',').map(str::trim) {
-        let item = text.parse().map_or_else(|_| text.to_lowercase(), |it: f64| it.to_string());
-        if !items.contains(&item) {
-            items.push(item);
-        }
-    }
-    items
 }
 
 /// `k1=v1,k2=[v1,v2]`: commas and equal signs in brackets belong to the value.
@@ -738,16 +532,6 @@ fn settings(text: &str) -> Result<Vec<(String, String)>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_value_is_recognized_as_brokers_describe_it() {
-        for (given, described) in [("0.50", "0.5"), ("1", "1.0"), ("TRUE", "true"), ("a, b", "a,b")]
-        {
-            assert_eq!(normalized(given), normalized(described));
-        }
-        assert_ne!(normalized("1000"), normalized("1001"));
-        assert_ne!(normalized("compact"), normalized("compact,delete"));
-    }
 
     #[test]
     fn brackets_keep_a_value_together() {

@@ -9,14 +9,14 @@ use std::io::{self, Write};
 use clap::Parser;
 use ottla_client::{Client, ClientError};
 use ottla_formats::escape::{append_json, visible};
+use ottla_operations::topics::is_internal;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::metadata_response::{MetadataResponse, MetadataResponseTopic};
+use ottla_protocol::messages::metadata_response::MetadataResponse;
 use ottla_types::{HostPort, Sort as _};
 use serde::Serialize;
 
 use super::metadata_quorum::describe_quorum;
 use crate::client_config::ClientConfig;
-use crate::export::topics::REGISTRY_TOPIC;
 use crate::records::topic_options::{ClusterOptions, look_up_cluster};
 use crate::{Console, Failure, Given, Properties, Syntax, Tool, set};
 
@@ -145,16 +145,16 @@ fn controller(
     Ok((id >= 0).then_some(id))
 }
 
-fn is_internal(topic: &MetadataResponseTopic) -> bool {
-    topic.is_internal || topic.name.as_deref() == Some(REGISTRY_TOPIC)
-}
-
 impl Status {
     fn from_metadata(metadata: &MetadataResponse) -> Self {
         let brokers = metadata.brokers.iter();
         let brokers =
             brokers.map(|it| Broker::new(it.node_id, &it.host, it.port, it.rack.as_deref(), false));
-        let internal_topics = metadata.topics.iter().filter(|topic| is_internal(topic)).count();
+        let internal_topics = metadata
+            .topics
+            .iter()
+            .filter(|it| is_internal(it.name.as_deref().unwrap_or_default(), it.is_internal))
+            .count();
         let mut status = Self {
             cluster_id: metadata.cluster_id.as_ref().map(ToString::to_string),
             brokers: brokers.collect(),

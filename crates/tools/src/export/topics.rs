@@ -5,12 +5,13 @@ use std::fmt::Write as _;
 use ottla_client::{ClientError, check};
 use ottla_config::{Scope, Value, table};
 use ottla_formats::folder::TOPICS;
+use ottla_operations::configs::{Entry, Resource, describe_each};
+use ottla_operations::topics::{REGISTRY_TOPIC, is_internal};
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_types::{Sort as _, SortedMap, SortedSet, TopicId, TopicPartition};
 
 use super::{Export, listed};
 use crate::Failure;
-use crate::cluster::configs::{Entry, Resource, describe_each};
 use crate::text_file::read_text;
 use crate::topics::names::TopicPattern;
 
@@ -19,7 +20,6 @@ const HEADING: &str =
 /// The lines of `topics.txt` below this one are the user's, and each export keeps them.
 pub const OWN_LINES: &str = "# Add your own topics below this line. They stay.";
 const GROUP_TOPIC: &str = "__consumer_offsets";
-pub const REGISTRY_TOPIC: &str = "_schemas";
 /// Those of Kafka, and of the monitoring and licences of vendors.
 const INTERNAL_PREFIXES: [&str; 3] = ["__", "_confluent", "_redpanda"];
 /// The source of a setting in DescribeConfigs.
@@ -144,7 +144,7 @@ impl Export<'_> {
             } else if !is_named && !is_included {
                 continue;
             }
-            let is_reserved = topic.is_internal || name == REGISTRY_TOPIC;
+            let is_reserved = is_internal(&name, topic.is_internal);
             if is_reserved && is_named {
                 return Err(Failure::Usage(format!("{name} is internal, and cannot be exported")));
             } else if is_reserved {
@@ -237,7 +237,7 @@ impl Export<'_> {
     /// A topic whose settings cannot be read has none.
     fn settings(&mut self, names: &[&String]) -> Result<Vec<Vec<Entry>>, Failure> {
         let resources = names.iter().map(|name| Resource::Topic(name.as_str().into()));
-        let results = describe_each(&mut self.client, resources.collect(), true)
+        let results = describe_each(&mut self.client, &Vec::from_iter(resources), true)
             .map_err(|error| self.fatal("the settings of topics", &error))?;
         let mut all = Vec::new();
         for (name, result) in names.iter().zip(results) {

@@ -9,6 +9,8 @@ use ottla_client::groups::{self, GroupType, commit, describe_as};
 use ottla_client::leaders::Results;
 use ottla_client::streams_groups;
 use ottla_client::{Client, ClientError};
+use ottla_operations::plan::Mode;
+use ottla_operations::topics::{all_succeeded, requests};
 use ottla_protocol::{ErrorCode, Str};
 use ottla_types::{SortedSet, TopicPartition};
 
@@ -22,7 +24,6 @@ use super::groups_reset::{
 };
 use super::shared_lookups::SharedLookups;
 use super::{groups_delete_offsets, json_output, streams_describe};
-use crate::topics::operations as topics;
 use crate::{Console, Failure, Given, Spelling, Tool};
 
 /// Shows streams groups with their tasks and lag, resets their offsets, or deletes them.
@@ -303,13 +304,18 @@ fn topics_to_delete(
     Ok(deleted.named.iter().map(|name| name.as_str().into()).collect())
 }
 
+fn delete_topics(client: &mut Client, names: &[Str]) -> Result<(), ClientError> {
+    let names = Vec::from_iter(names.iter().map(Str::as_str));
+    all_succeeded(requests::delete(client, &names, Mode::Run))
+}
+
 fn delete_topics_after_reset(
     client: &mut Client,
     group: &str,
     names: Vec<Str>,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let reason = match topics::delete(client, names) {
+    let reason = match delete_topics(client, &names) {
         Ok(()) => return Ok(()),
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
             "because the topics do not exist.".to_owned()
@@ -342,7 +348,7 @@ pub fn delete(
         if deleted.is_ok() && !names.is_empty() {
             let mut result = Ok(());
             for name in names {
-                if let Err(error) = topics::delete(client, vec![name.clone()]) {
+                if let Err(error) = delete_topics(client, std::slice::from_ref(&name)) {
                     console.error(&format!("Failed to delete internal topic: {name}"))?;
                     result = result.and(Err(error));
                 }

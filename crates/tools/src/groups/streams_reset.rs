@@ -16,6 +16,8 @@ use ottla_client::{Client, ClientError};
 use ottla_config::group::duration_millis;
 use ottla_formats::escape::visible;
 use ottla_formats::offsets_file;
+use ottla_operations::plan::Mode;
+use ottla_operations::topics::requests;
 use ottla_protocol::ErrorCode;
 use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
@@ -27,7 +29,6 @@ use super::streams_groups::is_named_as_internal;
 use crate::client_config::ClientConfig;
 use crate::dates::timestamp_millis;
 use crate::text_file::read_text;
-use crate::topics::operations;
 use crate::{Connect, Console, Failure, Given, Tool};
 
 /// Resets a stopped Kafka Streams application, so that it processes its input again.
@@ -205,8 +206,9 @@ impl ApplicationReset<'_, '_> {
     }
 
     fn delete(&mut self, topics: Vec<String>) -> Result<(), Failure> {
-        let names = SortedSet::from_iter(topics).into_iter().map(|name| name.as_str().into());
-        let failures = operations::delete_each(&mut self.client, names.collect(), true);
+        let names = Vec::from_iter(SortedSet::from_iter(topics.iter().map(String::as_str)));
+        let results = names.iter().zip(requests::delete(&mut self.client, &names, Mode::Run));
+        let failures = Vec::from_iter(results.filter_map(|(name, it)| Some((name, it.err()?))));
         if failures.is_empty() {
             return Ok(());
         }

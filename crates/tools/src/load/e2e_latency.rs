@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
+use ottla_client::Client;
 use ottla_client::consumer::{Consumer, FetchSettings, Source};
 use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
-use ottla_client::{Client, check};
-use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
-use ottla_protocol::messages::create_topics_response::CreateTopicsResponse;
+use ottla_operations::plan::Mode;
+use ottla_operations::topics::NewTopic;
+use ottla_operations::topics::requests::create_one;
 use ottla_system::sys::random::Random;
 use ottla_types::Sort as _;
 
@@ -187,19 +188,9 @@ impl Tool for Options {
 }
 
 fn create(client: &mut Client, name: &str) -> Result<(), Failure> {
-    let topic = CreatableTopic {
-        name: name.into(),
-        num_partitions: 1,
-        replication_factor: 1,
-        ..Default::default()
-    };
-    let request =
-        CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
-    Ok(client.retry(|client| {
-        let answer: CreateTopicsResponse = client.call_controller(&request)?;
-        let mut topics = answer.topics.iter();
-        topics.try_for_each(|topic| check(topic.error_code, topic.error_message.as_ref()))
-    })?)
+    let topic =
+        NewTopic { partitions: Some(1), replication_factor: Some(1), ..NewTopic::named(name) };
+    Ok(create_one(client, &topic, Mode::Run).map(drop)?)
 }
 
 impl Options {

@@ -1,17 +1,12 @@
 //! `kafka-acls`: lists, adds and removes access control lists.
 
-use std::{fmt, io};
+use std::io;
 
 use clap::Parser;
-use ottla_client::{Client, ClientError, check};
-use ottla_protocol::messages::create_acls_request::{AclCreation, CreateAclsRequest};
-use ottla_protocol::messages::create_acls_response::CreateAclsResponse;
-use ottla_protocol::messages::delete_acls_request::{DeleteAclsFilter, DeleteAclsRequest};
-use ottla_protocol::messages::delete_acls_response::DeleteAclsResponse;
-use ottla_protocol::messages::describe_acls_request::DescribeAclsRequest;
-use ottla_protocol::messages::describe_acls_response::DescribeAclsResponse;
+use ottla_client::Client;
+use ottla_operations::acls::{Acls, Entry, Pattern, create, delete, describe};
 use ottla_security::acl::stored_host;
-use ottla_types::{JavaTrim as _, SortedMap, SortedSet};
+use ottla_types::{JavaTrim as _, SortedSet};
 
 use crate::{ConnectToAny, Console, Failure, Given, Tool};
 
@@ -106,7 +101,6 @@ const OPERATIONS: [&str; 16] = [
     "TWO_PHASE_COMMIT",
 ];
 
-const ANY: i8 = 1;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 const LITERAL: i8 = 3;
@@ -150,54 +144,30 @@ fn number<const N: usize>(names: [&str; N], text: &str) -> i8 {
     names.iter().position(fits).and_then(|index| i8::try_from(index).ok()).unwrap_or(0)
 }
 
-/// A resource, or a pattern for names of resources.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Resource {
-    kind: i8,
-    /// `None` for all names.
-    name: Option<String>,
-    pattern: i8,
+/// Returns a resource as Kafka prints it.
+fn pattern_text(resource: &Pattern) -> String {
+    format!(
+        "ResourcePattern(resourceType={}, name={}, patternType={})",
+        name(RESOURCES, resource.kind),
+        resource.name.as_deref().unwrap_or("<any>"),
+        name(PATTERNS, resource.pattern)
+    )
 }
 
-impl fmt::Display for Resource {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "ResourcePattern(resourceType={}, name={}, patternType={})",
-            name(RESOURCES, self.kind),
-            self.name.as_deref().unwrap_or("<any>"),
-            name(PATTERNS, self.pattern)
-        )
-    }
+/// Returns an entry as Kafka prints it.
+fn entry_text(entry: &Entry) -> String {
+    format!(
+        "(principal={}, host={}, operation={}, permissionType={})",
+        entry.principal,
+        entry.host,
+        name(OPERATIONS, entry.operation),
+        name(PERMISSIONS, entry.permission)
+    )
 }
-
-/// What a principal may do, or may not.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Entry {
-    principal: String,
-    host: String,
-    operation: i8,
-    permission: i8,
-}
-
-impl fmt::Display for Entry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "(principal={}, host={}, operation={}, permissionType={})",
-            self.principal,
-            self.host,
-            name(OPERATIONS, self.operation),
-            name(PERMISSIONS, self.permission)
-        )
-    }
-}
-
-type Acls = SortedMap<Resource, SortedSet<Entry>>;
 
 /// A line for each entry.
 fn lines(entries: &SortedSet<Entry>) -> String {
-    entries.iter().map(|entry| format!("\t{entry}")).collect::<Vec<_>>().join("\n")
+    entries.iter().map(|entry| format!("\t{}", entry_text(entry))).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns the entries with their addresses in the form that Kafka matches.
@@ -297,7 +267,7 @@ impl Options {
     }
 
     /// The resources that are named.
-    fn resources(&self) -> SortedSet<Resource> {
+    fn resources(&self) -> SortedSet<Pattern> {
         let pattern = number(PATTERNS, &self.resource_pattern_type);
         let by_kind = [
             (TOPIC, &self.topic),
@@ -307,7 +277,7 @@ impl Options {
             (USER, &self.user_principal),
         ];
         let named = by_kind.into_iter().flat_map(|(kind, names)| {
-            names.iter().map(move |name| Resource {
+            names.iter().map(move |name| Pattern {
                 kind,
                 name: Some(name.java_trim().to_owned()),
                 pattern,
@@ -404,16 +374,17 @@ impl Options {
             ));
         }
         for (resource, entries) in acls {
+            let shown = pattern_text(&resource);
             let mut entries = as_stored(&entries);
             let existing = describe(client, &resource)?.remove(&resource).unwrap_or_default();
             for entry in entries.intersection(&existing) {
-                let binding = format!("(pattern={resource}, entry={entry})");
+                let binding = format!("(pattern={shown}, entry={})", entry_text(entry));
                 writeln!(console.out, "Acl {binding} already exists.")?;
             }
             entries.retain(|entry| !existing.contains(entry));
             if !entries.is_empty() {
                 let lines = lines(&entries);
-                writeln!(console.out, "Adding ACLs for resource `{resource}`: \n {lines}\n")?;
+                writeln!(console.out, "Adding ACLs for resource `{shown}`: \n {lines}\n")?;
                 create(client, &resource, &entries)?;
             }
         }
@@ -422,13 +393,14 @@ impl Options {
 
     fn remove_acls(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
         for (resource, mut entries) in self.acls()? {
+            let shown = pattern_text(&resource);
             let question = match entries.is_empty() {
                 true => format!(
-                    "Are you sure you want to delete all ACLs for resource filter `{resource}`? (y/n)"
+                    "Are you sure you want to delete all ACLs for resource filter `{shown}`? (y/n)"
                 ),
                 false => format!(
                     "Are you sure you want to remove ACLs: \n {} \n from resource filter \
-                     `{resource}`? (y/n)",
+                     `{shown}`? (y/n)",
                     lines(&entries)
                 ),
             };
@@ -453,7 +425,7 @@ impl Options {
         let mut acls = Acls::new();
         let mut resources = self.resources();
         if resources.is_empty() {
-            resources.insert(Resource { kind: ANY, name: None, pattern: ANY });
+            resources.insert(Pattern::ALL);
         }
         for resource in resources {
             for (resource, entries) in describe(client, &resource)? {
@@ -465,8 +437,8 @@ impl Options {
                 let mut entries = entries.clone();
                 entries.retain(|entry| principal.is_none_or(|only| entry.principal == only));
                 if !entries.is_empty() {
-                    let lines = lines(&entries);
-                    writeln!(out, "Current ACLs for resource `{resource}`:\n{lines}\n")?;
+                    let (shown, lines) = (pattern_text(resource), lines(&entries));
+                    writeln!(out, "Current ACLs for resource `{shown}`:\n{lines}\n")?;
                 }
             }
             io::Result::Ok(())
@@ -483,8 +455,8 @@ impl Options {
     }
 }
 
-fn cluster_resource() -> Resource {
-    Resource { kind: CLUSTER, name: Some(CLUSTER_NAME.to_owned()), pattern: LITERAL }
+fn cluster_resource() -> Pattern {
+    Pattern { kind: CLUSTER, name: Some(CLUSTER_NAME.to_owned()), pattern: LITERAL }
 }
 
 /// A principal of the form `TYPE:NAME`.
@@ -496,113 +468,6 @@ fn checked(principal: &str) -> Result<String, Failure> {
             "expected a string in format principalType:principalName but got {principal}"
         ))),
     }
-}
-
-fn describe_request(filter: &Resource) -> DescribeAclsRequest {
-    DescribeAclsRequest {
-        resource_type_filter: filter.kind,
-        resource_name_filter: filter.name.as_deref().map(Into::into),
-        pattern_type_filter: filter.pattern,
-        principal_filter: None,
-        host_filter: None,
-        operation: ANY,
-        permission_type: ANY,
-        ..Default::default()
-    }
-}
-
-fn describe(client: &mut Client, filter: &Resource) -> Result<Acls, ClientError> {
-    let request = describe_request(filter);
-    let answer = client.retry(|client| {
-        let answer: DescribeAclsResponse = client.call(&request)?;
-        check(answer.error_code, answer.error_message.as_ref())?;
-        Ok(answer)
-    })?;
-    Ok(acls_of(&answer))
-}
-
-fn acls_of(response: &DescribeAclsResponse) -> Acls {
-    let acls = response.resources.iter().map(|resource| {
-        let name = Some(resource.resource_name.to_string());
-        let entries = resource.acls.iter().map(|acl| Entry {
-            principal: acl.principal.to_string(),
-            host: acl.host.to_string(),
-            operation: acl.operation,
-            permission: acl.permission_type,
-        });
-        let pattern = resource.pattern_type;
-        (Resource { kind: resource.resource_type, name, pattern }, entries.collect())
-    });
-    acls.collect()
-}
-
-/// Waits until the entries of the resources that fit show a change.
-fn wait_for_entries(
-    client: &mut Client,
-    filter: &Resource,
-    is_visible: &dyn Fn(&SortedSet<Entry>) -> bool,
-) {
-    client.wait_until_visible(&describe_request(filter), &|response| {
-        response.error_code != 0 || is_visible(&acls_of(response).into_values().flatten().collect())
-    });
-}
-
-fn create(
-    client: &mut Client,
-    resource: &Resource,
-    entries: &SortedSet<Entry>,
-) -> Result<(), ClientError> {
-    let creations = entries.iter().map(|entry| AclCreation {
-        resource_type: resource.kind,
-        resource_name: resource.name.as_deref().unwrap_or_default().into(),
-        resource_pattern_type: resource.pattern,
-        principal: entry.principal.as_str().into(),
-        host: entry.host.as_str().into(),
-        operation: entry.operation,
-        permission_type: entry.permission,
-        ..Default::default()
-    });
-    let request = CreateAclsRequest { creations: creations.collect(), ..Default::default() };
-    client.retry(|client| {
-        let answer: CreateAclsResponse = client.call_controller(&request)?;
-        let mut results = answer.results.iter();
-        results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
-    })?;
-    wait_for_entries(client, resource, &|found| entries.iter().all(|entry| found.contains(entry)));
-    Ok(())
-}
-
-/// Removes these entries of the resources that fit, or all.
-fn delete(
-    client: &mut Client,
-    resource: &Resource,
-    entries: &SortedSet<Entry>,
-) -> Result<(), ClientError> {
-    let filter = |entry: Option<&Entry>| DeleteAclsFilter {
-        resource_type_filter: resource.kind,
-        resource_name_filter: resource.name.as_deref().map(Into::into),
-        pattern_type_filter: resource.pattern,
-        principal_filter: entry.map(|entry| entry.principal.as_str().into()),
-        host_filter: entry.map(|entry| entry.host.as_str().into()),
-        operation: entry.map_or(ANY, |entry| entry.operation),
-        permission_type: entry.map_or(ANY, |entry| entry.permission),
-        ..Default::default()
-    };
-    let filters = match entries.is_empty() {
-        true => vec![filter(None)],
-        false => entries.iter().map(|entry| filter(Some(entry))).collect(),
-    };
-    let request = DeleteAclsRequest { filters, ..Default::default() };
-    client.retry(|client| {
-        let answer: DeleteAclsResponse = client.call_controller(&request)?;
-        let mut results = answer.filter_results.iter();
-        results.try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
-    })?;
-    wait_for_entries(client, resource, &|found| match entries.is_empty() {
-        true => found.is_empty(),
-        false => !entries.iter().any(|entry| found.contains(entry)),
-    });
-    Ok(())
 }
 
 #[cfg(test)]

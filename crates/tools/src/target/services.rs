@@ -8,13 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::header::HOST;
 use hyper::{Request, StatusCode};
-use ottla_client::services::{Announced, Announcement, INSTANCE_PATH, SERVICES_TAG};
+use ottla_client::services::{Announced, Announcement, INSTANCE_PATH};
 use ottla_client::{Client, ClientError, ClientSettings, is_loopback_host};
 use ottla_config::listeners::SecurityProtocol;
 use ottla_network::HttpClient;
 use ottla_network::client::Security;
-use ottla_protocol::RawTaggedField;
-use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_system::sys::clock::{SystemClock, within};
 use ottla_types::HostPort;
 
@@ -232,13 +230,8 @@ fn ask_with(client: &mut Client, settings: &ClientSettings) -> Answer {
     };
     let address = connection.address();
     let host = map.get(address).unwrap_or(address).0.clone();
-    let mut request = DescribeClusterRequest::default();
-    request.unknown_tagged_fields.push(RawTaggedField { tag: SERVICES_TAG, data: Bytes::new() });
-    match connection.call(&request) {
-        Ok(response) => {
-            Answer::Broker(host, Announcement::from_fields(&response.unknown_tagged_fields))
-        }
-        Err(ClientError::Unserved(_)) => Answer::Broker(host, None),
+    match client.announcement() {
+        Ok(announcement) => Answer::Broker(host, announcement),
         Err(error) => Answer::Failed(error),
     }
 }

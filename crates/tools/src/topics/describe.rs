@@ -2,6 +2,7 @@
 
 use clap::Args;
 use ottla_client::{Client, ClientError, check};
+use ottla_operations::configs::{self, Resource};
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_protocol::messages::describe_topic_partitions_request::{
     Cursor, DescribeTopicPartitionsRequest, TopicRequest,
@@ -17,7 +18,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::tables;
-use crate::cluster::configs::{self, Resource};
+use crate::cluster::configs::text;
 use crate::json_output::{self, object};
 use crate::{Console, Failure, Spelling, joined};
 
@@ -136,8 +137,8 @@ fn describe<'t>(
         Some(limit) if !names.is_empty() => partitions(client, &names, limit)?,
         _ => None,
     };
-    let resources = names.iter().map(|name| Resource::Topic(name.clone())).collect();
-    let settings = configs::describe(client, resources, false)?;
+    let resources: Vec<_> = names.iter().map(|name| Resource::Topic(name.clone())).collect();
+    let settings = configs::describe(client, &resources, false)?;
     let live: SortedSet<i32> = client.brokers().keys().copied().collect();
     let mut reassignments = reassignments(client)?;
     let mut details = details.unwrap_or_default();
@@ -233,9 +234,7 @@ impl Description<'_> {
     /// Returns each setting as `NAME=VALUE`.
     pub fn setting_texts(&self) -> Vec<String> {
         let texts = self.settings.iter();
-        texts
-            .map(|entry| format!("{}={}", entry.name, configs::text(entry.value.as_ref())))
-            .collect()
+        texts.map(|entry| format!("{}={}", entry.name, text(entry.value.as_ref()))).collect()
     }
 }
 

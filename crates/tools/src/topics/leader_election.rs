@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use clap::Parser;
 use ottla_client::leaders::by_topic;
 use ottla_client::{ClientError, check};
+use ottla_operations::topics::visibility::wait_for_partitions;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::elect_leaders_request::{ElectLeadersRequest, TopicPartitions};
 use ottla_protocol::messages::elect_leaders_response::ElectLeadersResponse;
 use ottla_types::{SortedSet, TopicPartition};
 
-use super::visibility::wait_for_partitions;
 use crate::json::{Partition, read_list, repeated};
 use crate::target::Arguments;
 use crate::{Console, Failure, Given, Tool, client, lookup, set};

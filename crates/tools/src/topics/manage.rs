@@ -1,10 +1,15 @@
-//! `kafka-topics`: the options and the checks of Kafka's tool. `operations` does the work.
+//! `kafka-topics`: the options and the checks of Kafka's tool, which never waits for a quota.
 
 use clap::Parser;
 use ottla_client::Client;
+use ottla_operations::plan::Mode;
+use ottla_operations::topics::visibility::wait_for_partition_counts;
+use ottla_operations::topics::{Growth, NewTopic, all_succeeded, requests};
+use ottla_protocol::ErrorCode;
 
+use super::assignments::parse_assignments;
 use super::describe::{self, Filter, PARTITIONS_PER_RESPONSE};
-use super::operations::{self, NewTopic, Purpose, Selection, parse_assignments};
+use super::selection::{self, Purpose, Selection};
 use crate::{Connect, Console, Failure, Given, Tool, json_output};
 
 /// Lists, creates, describes and deletes topics, and adds partitions to them.
@@ -163,34 +168,72 @@ impl Options {
     }
 
     fn work(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
-        let assignment = self.replica_assignment.as_deref();
-        if self.create {
-            let topic = NewTopic {
-                name: self.topic.as_deref().unwrap_or_default(),
-                partitions: self.partitions,
-                replication_factor: self.replication_factor,
-                replica_assignment: assignment,
-                configs: &self.config,
-                may_exist: self.if_not_exists,
-            };
-            return operations::create(client, &topic, console);
-        }
         if self.list {
             let topics = self.selection().matching(client)?;
-            return operations::list(client, &topics, self.json, console);
+            return selection::list(client, &topics, self.json, console);
         }
-        let assignments = parse_assignments(assignment)?;
+        let assignments = parse_assignments(self.replica_assignment.as_deref())?;
+        if self.create {
+            return self.create_topic(client, assignments, console);
+        }
         let topics = self.selection().existing(client)?;
-        if self.alter {
-            let count = self.partitions.unwrap_or_default();
-            Ok(operations::add_partitions(client, &topics, count, &assignments)?)
-        } else if self.describe {
+        if self.describe {
             let limit = self.selection().response_limit(self.partition_size_limit_per_response);
-            describe::print(client, &topics, self.filter, limit, self.json, console)
-        } else {
-            // Kafka's tool does not wait for a quota.
-            let failures = operations::delete_each(client, operations::names(&topics), false);
-            failures.into_iter().next().map_or(Ok(()), |(_, error)| Err(error.into()))
+            return describe::print(client, &topics, self.filter, limit, self.json, console);
         }
+        let names = Vec::from_iter(topics.iter().map(|it| it.name.as_deref().unwrap_or_default()));
+        let results = if self.alter {
+            let growth = Growth { count: self.partitions.unwrap_or_default(), assignments };
+            let new =
+                names.iter().zip(&topics).map(|(name, it)| growth.of(name, it.partitions.len()));
+            requests::add_partitions(client, &Vec::from_iter(new), Mode::RunWithoutWaiting)
+        } else {
+            requests::delete(client, &names, Mode::RunWithoutWaiting)
+        };
+        Ok(all_succeeded(results)?)
+    }
+
+    fn create_topic(
+        &self,
+        client: &mut Client,
+        assignments: Vec<Vec<i32>>,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let name = self.topic.as_deref().unwrap_or_default();
+        let topic = NewTopic {
+            name: name.to_owned(),
+            partitions: self.partitions,
+            replication_factor: self.replication_factor.map(|it| it.try_into().unwrap_or(0)),
+            assignments,
+            configs: self.config.iter().map(|text| setting(text)).collect::<Result<_, _>>()?,
+        };
+        if name.contains(['.', '_']) {
+            writeln!(
+                console.out,
+                "WARNING: Due to limitations in metric names, topics with a period ('.') or \
+                 underscore ('_') could collide. To avoid issues it is best to use either, but not \
+                 both."
+            )?;
+        }
+        topic.check_numbers()?;
+        match requests::create_one(client, &topic, Mode::RunWithoutWaiting) {
+            Ok(_) => writeln!(console.out, "Created topic {name}.")?,
+            Err(it) if self.if_not_exists && it.code() == Some(ErrorCode::TopicAlreadyExists) => {
+                wait_for_partition_counts(client, &[(name, 1)].into_iter().collect());
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    }
+}
+
+/// Parses `NAME=VALUE`. Neither can be empty or contain another `=`.
+fn setting(text: &str) -> Result<(String, String), Failure> {
+    match text.split('=').map(str::trim).collect::<Vec<_>>()[..] {
+        [name, value] if !value.is_empty() => Ok((name.into(), value.into())),
+        _ => Err(Failure::message(
+            "requirement failed: Invalid topic config: all configs to be added must be in the \
+             format \"key=val\".",
+        )),
     }
 }

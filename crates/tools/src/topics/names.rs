@@ -3,18 +3,10 @@
 //! The name of an existing topic means that topic, although its dots could match any character. Only
 //! its name selects an internal topic. Kafka's tools use [`Pattern`] as it is.
 
+use ottla_operations::topics::is_internal;
+
 use crate::Failure;
-use crate::export::topics::REGISTRY_TOPIC;
 use crate::pattern::Pattern;
-
-/// Kafka does not mark this topic as internal, although tiered storage cannot do without it.
-const REMOTE_LOG_METADATA_TOPIC: &str = "__remote_log_metadata";
-
-/// Returns true if the topic belongs to Kafka or to the schema registry. `is_marked` is the flag
-/// `is_internal` of its metadata.
-pub fn is_internal(name: &str, is_marked: bool) -> bool {
-    is_marked || [REGISTRY_TOPIC, REMOTE_LOG_METADATA_TOPIC].contains(&name)
-}
 
 /// One of the alternatives that commas or bars separate.
 #[derive(Debug)]

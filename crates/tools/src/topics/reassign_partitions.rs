@@ -8,6 +8,8 @@ use clap::Parser;
 use ottla_client::leaders::{Results, by_topic};
 use ottla_client::{Client, ClientError, check};
 use ottla_metadata::controller::placement::{UsableBroker, place};
+use ottla_operations::configs::{self, Resource};
+use ottla_operations::topics::visibility::wait_for_partitions;
 use ottla_protocol::messages::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
@@ -21,8 +23,6 @@ use ottla_types::{BrokerId, SortedMap, SortedSet, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::reassign_directories::{self as directories, Directories, Replica};
-use super::visibility::wait_for_partitions;
-use crate::cluster::configs::{self, Resource};
 use crate::json::{read_list, repeated};
 use crate::{ConnectToAny, Console, Failure, Given, Tool, joined, numbers};
 

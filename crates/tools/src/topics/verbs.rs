@@ -2,16 +2,17 @@
 
 use clap::{ArgGroup, Args, Parser, Subcommand};
 use ottla_client::Client;
-use ottla_formats::units::setting_value;
+use ottla_operations::change::Change;
+use ottla_operations::plan::Plan;
+use ottla_operations::topics::{
+    AlterPlan, CreatePlan, DeletePlan, EmptyPlan, Growth, NewTopic, is_internal,
+};
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_types::SortedMap;
 
+use super::assignments::parse_assignments;
 use super::describe::{self, Filter, PARTITIONS_PER_RESPONSE};
-use super::empty::empty_topics;
-use super::names::is_internal;
-use super::operations::{self, NewTopic, Purpose, Selection, parse_assignments};
-use crate::cluster::configs::{self, Resource};
-use crate::json::repeated;
+use super::selection::{self, Purpose, Selection};
+use crate::changes::ChangeOptions;
 use crate::records::topic_options::ClusterOptions;
 use crate::{Console, Failure, Given, Syntax, Tool};
 
@@ -74,16 +75,16 @@ In a pipe, it prints only the names, including those of internal topics.")]
     },
     /// Delete a topic with all its records.
     #[command(after_help = "Examples:
-  ottla topics delete orders
-  ottla topics delete --topic 'test-.*' --if-exists")]
+  ottla topics delete orders payments
+  ottla topics delete --topic 'test-.*' --dry-run")]
     Delete(Target),
 }
 
 #[derive(Debug, Args)]
 struct TopicOptions {
-    /// The name of the topic.
+    /// The names of the topics.
     #[arg(value_name = "TOPIC")]
-    name: Option<String>,
+    name: Vec<String>,
     /// Use the topics that match this regular expression, except internal ones.
     #[arg(long, value_name = "REGEX", conflicts_with = "name")]
     topic: Option<String>,
@@ -91,8 +92,7 @@ struct TopicOptions {
 
 impl TopicOptions {
     fn selection(&self) -> Selection<'_> {
-        let (name, pattern) = (self.name.as_deref(), self.topic.as_deref());
-        Selection { name, pattern, ..Selection::default() }
+        Selection { names: &self.name, pattern: self.topic.as_deref(), ..Selection::default() }
     }
 }
 
@@ -105,6 +105,8 @@ struct Target {
     /// Succeed even if the topic does not exist.
     #[arg(long)]
     if_exists: bool,
+    #[command(flatten)]
+    change: ChangeOptions,
 }
 
 impl Target {
@@ -138,7 +140,7 @@ impl DisplayOptions {
         selection: &Selection<'_>,
         console: &Console<'_>,
     ) {
-        let is_named = selection.name.or(selection.pattern).or(selection.id).is_some();
+        let is_named = !selection.names.is_empty() || selection.pattern.or(selection.id).is_some();
         if console.is_interactive() && !self.json && !self.include_internal && !is_named {
             topics.retain(|topic| {
                 !is_internal(topic.name.as_deref().unwrap_or_default(), topic.is_internal)
@@ -173,8 +175,11 @@ struct Describe {
 #[derive(Debug, Args)]
 struct Create {
     /// The name of the new topic.
-    #[arg(value_name = "TOPIC")]
-    name: String,
+    #[arg(value_name = "TOPIC", required = true)]
+    name: Option<String>,
+    /// The same as TOPIC.
+    #[arg(long, value_name = "TOPIC", conflicts_with = "name")]
+    topic: Option<String>,
     /// The number of partitions; by default the broker's num.partitions.
     #[arg(short, long, value_name = "N", allow_negative_numbers = true)]
     partitions: Option<i32>,
@@ -187,9 +192,11 @@ struct Create {
     /// The brokers of each partition, such as 1:2,2:3.
     #[arg(long, value_name = "LIST", conflicts_with_all = ["partitions", "replication_factor"])]
     replica_assignment: Option<String>,
-    /// Succeed if the topic exists already, and has these partitions and settings.
+    /// Succeed if the topic exists already with these settings and at least these partitions.
     #[arg(long)]
     if_not_exists: bool,
+    #[command(flatten)]
+    change: ChangeOptions,
 }
 
 #[derive(Debug, Args)]
@@ -213,17 +220,9 @@ struct Alter {
 fn name_and_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.trim().is_empty() => {
-            Ok((name.trim().into(), setting_value(name.trim(), value.trim())?))
+            Ok((name.trim().into(), value.trim().into()))
         }
         _ => Err("expected NAME=VALUE, such as retention.ms=7d".into()),
-    }
-}
-
-/// Returns an error if a setting is named twice, because only one of the two could apply.
-fn check_distinct<'n>(names: impl Iterator<Item = &'n str>) -> Result<(), Failure> {
-    match repeated(names).first() {
-        Some(name) => Err(Failure::Usage(format!("the setting {name} is given twice"))),
-        None => Ok(()),
     }
 }
 
@@ -241,44 +240,64 @@ impl Tool for Topics {
                 };
                 let mut topics = selection.matching(client)?;
                 display.hide_internal(&mut topics, &selection, console);
-                operations::list(client, &topics, display.json, console)
+                selection::list(client, &topics, display.json, console)
             }
             Verb::Describe(describe) => describe.run(client, console),
-            Verb::Create(create) => {
-                check_distinct(create.config.iter().map(|(name, _)| name.as_str()))?;
-                let configs = create.config.iter().map(|(name, value)| format!("{name}={value}"));
-                let topic = NewTopic {
-                    name: &create.name,
-                    partitions: create.partitions,
-                    replication_factor: create.replication_factor,
-                    replica_assignment: create.replica_assignment.as_deref(),
-                    configs: &Vec::from_iter(configs),
-                    may_exist: create.if_not_exists,
-                };
-                operations::create(client, &topic, console)
+            Verb::Create(create) => run_plan(&create.plan()?, create.change, client, console),
+            Verb::Alter(alter) => {
+                run_plan(&alter.plan(client)?, alter.target.change, client, console)
             }
-            Verb::Alter(alter) => alter.run(client, console),
             Verb::Empty { target, exclude_internal } => {
                 let selection =
                     Selection { excludes_internal: *exclude_internal, ..target.selection() };
                 let topics = selection.existing(client)?;
-                empty_topics(client, &topics, console)
+                run_plan(&EmptyPlan::new(client, topics)?, target.change, client, console)
             }
             Verb::Delete(target) => {
-                let names = operations::names(&target.selection().existing(client)?);
-                let failures = operations::delete_each(client, names.clone(), true);
-                let failures = SortedMap::from_iter(failures);
-                for name in names {
-                    match failures.get(&name) {
-                        Some(error) => {
-                            console.gap(&format!("Topic {name} was not deleted. {error}"))
-                        }
-                        None => console.confirm(&format!("Deleted topic {name}."))?,
-                    }
-                }
-                Ok(())
+                let topics = target.selection().existing(client)?;
+                run_plan(&DeletePlan::new(client, topics)?, target.change, client, console)
             }
         }
+    }
+}
+
+fn run_plan(
+    plan: &dyn Plan,
+    options: ChangeOptions,
+    client: &mut Client,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let mut configured = None;
+    for change in options.carry_out(plan, client, console)? {
+        match change {
+            Change::CreateTopic(topic) => writeln!(console.out, "Created topic {}.", topic.name)?,
+            Change::EmptyTopic { topic, .. } => writeln!(console.out, "Emptied topic {topic}.")?,
+            Change::DeleteTopic { topic, .. } => {
+                console.confirm(&format!("Deleted topic {topic}."))?;
+            }
+            Change::AddPartitions { topic, to, .. } => {
+                console.confirm(&format!("Topic {topic} now has {to} partitions."))?;
+            }
+            Change::Config { resource, .. } if configured.as_ref() != Some(&resource) => {
+                console.confirm(&format!("Changed the settings of {resource}."))?;
+                configured = Some(resource);
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+impl Create {
+    fn plan(&self) -> Result<CreatePlan, Failure> {
+        let topic = NewTopic {
+            name: self.name.clone().or_else(|| self.topic.clone()).unwrap_or_default(),
+            partitions: self.partitions,
+            replication_factor: self.replication_factor.map(|it| it.try_into().unwrap_or(0)),
+            assignments: parse_assignments(self.replica_assignment.as_deref())?,
+            configs: self.config.clone(),
+        };
+        Ok(CreatePlan::new(topic, self.if_not_exists)?)
     }
 }
 
@@ -302,98 +321,18 @@ impl Describe {
 }
 
 impl Alter {
-    fn run(&self, client: &mut Client, console: &mut Console<'_>) -> Result<(), Failure> {
-        let changes_settings = !self.config.is_empty() || !self.delete_config.is_empty();
-        if !changes_settings && self.partitions.is_none() {
+    fn plan(&self, client: &mut Client) -> Result<AlterPlan, Failure> {
+        let set = self.config.iter().map(|(name, value)| (name.as_str(), Some(value.as_str())));
+        let configs = Vec::from_iter(set.chain(self.delete_config.iter().map(|it| (&**it, None))));
+        if configs.is_empty() && self.partitions.is_none() {
             return Err(Failure::Usage(
                 "say what to change, with --config NAME=VALUE, --delete-config NAME or --partitions N"
                     .into(),
             ));
         }
-        let set = self.config.iter().map(|(name, _)| name);
-        check_distinct(set.chain(&self.delete_config).map(String::as_str))?;
         let assignments = parse_assignments(self.replica_assignment.as_deref())?;
+        let growth = self.partitions.map(|count| Growth { count, assignments });
         let topics = self.target.selection().existing(client)?;
-        topics.iter().try_for_each(|topic| self.check_partitions(topic, &assignments))?;
-        self.check_deletions(client, &topics)?;
-        let names = operations::names(&topics);
-        // Partitions cannot be removed again, so they are added only if the settings are accepted.
-        if changes_settings {
-            let added = SortedMap::from_iter(self.config.iter().cloned());
-            for name in &names {
-                let topic = Resource::Topic(name.to_string());
-                configs::alter(client, &topic, &added, &self.delete_config).map_err(|error| {
-                    Failure::Message(format!(
-                        "The settings of topic {name} were not changed. {error}"
-                    ))
-                })?;
-                console.confirm(&format!("Changed the settings of topic {name}."))?;
-            }
-        }
-        if let Some(count) = self.partitions {
-            operations::add_partitions(client, &topics, count, &assignments).map_err(|error| {
-                match changes_settings {
-                    true => Failure::Message(format!("Only the settings were changed. {error}")),
-                    false => error.into(),
-                }
-            })?;
-            for name in &names {
-                console.confirm(&format!("Topic {name} now has {count} partitions."))?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns an error if the topic cannot grow as asked. The broker never sees the part of the
-    /// assignment that is about existing partitions.
-    fn check_partitions(
-        &self,
-        topic: &MetadataResponseTopic,
-        assignments: &[Vec<i32>],
-    ) -> Result<(), Failure> {
-        let Some(count) = self.partitions else { return Ok(()) };
-        let (name, old) = (topic.name.as_deref().unwrap_or_default(), topic.partitions.len());
-        let count = usize::try_from(count).unwrap_or_default();
-        if count <= old {
-            return Err(Failure::Message(format!(
-                "Topic {name} already has {old} partitions, and their number can only grow."
-            )));
-        }
-        if !assignments.is_empty() && assignments.len() != count {
-            let text = format!("--replica-assignment must list all {count} partitions");
-            return Err(Failure::Usage(text));
-        }
-        for partition in &topic.partitions {
-            let index = partition.partition_index;
-            let wanted = usize::try_from(index).ok().and_then(|index| assignments.get(index));
-            if wanted.is_some_and(|wanted| *wanted != partition.replica_nodes) {
-                return Err(Failure::Message(format!(
-                    "Partition {index} of topic {name} is on the brokers {:?}, and \
-                     --replica-assignment cannot move it. Use `ottla reassign-partitions`.",
-                    partition.replica_nodes
-                )));
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns an error if `--delete-config` names a setting that the broker does not describe. It
-    /// accepts any name, so a mistyped one would look like a success.
-    fn check_deletions(
-        &self,
-        client: &mut Client,
-        topics: &[MetadataResponseTopic],
-    ) -> Result<(), Failure> {
-        if self.delete_config.is_empty() || topics.is_empty() {
-            return Ok(());
-        }
-        let names = operations::names(topics);
-        let resources = names.iter().map(|name| Resource::Topic(name.to_string())).collect();
-        let described = configs::describe(client, resources, false)?;
-        let is_known = |key: &str| described.iter().flatten().any(|entry| *entry.name == *key);
-        match self.delete_config.iter().find(|key| !is_known(key)) {
-            Some(key) => Err(Failure::Message(format!("Topics have no setting '{key}'."))),
-            None => Ok(()),
-        }
+        Ok(AlterPlan::new(client, &topics, &configs, growth)?)
     }
 }

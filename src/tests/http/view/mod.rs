@@ -1,5 +1,6 @@
 //! The data of the page, from a whole broker.
 
+mod previews;
 mod schemas;
 pub mod secured;
 
@@ -374,7 +375,7 @@ fn settings_can_be_set_and_returned_to_their_default() {
     await_value("topic?name=orders", "retention.ms", "-1");
     assert_eq!(set("broker", "name=1&key=message.max.bytes&value=5000"), "200");
     await_value("broker?id=1", "message.max.bytes", "5000");
-    assert_eq!(set("topic", "name=orders&key=retention.ms&value=soon"), "502");
+    assert_eq!(set("topic", "name=orders&key=retention.ms&value=soon"), "400");
     assert_eq!(set("topic", "name=__consumer_offsets&key=retention.ms&value=1"), "403");
 }
 

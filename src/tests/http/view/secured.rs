@@ -288,10 +288,21 @@ fn acls_users_and_quotas_need_rights_on_the_cluster() {
         for (change, total) in
             [(format!("{add} {fields}{value}"), 1), (format!("{remove} {fields}"), 0)]
         {
-            assert_eq!([alice(list), alice(&change)], [403, 403], "{change}");
-            assert_eq!(admin(&change), (200, "{}".into()), "{change}");
+            let preview = format!("{change}&check=true");
+            assert_eq!([alice(list), alice(&change), alice(&preview)], [403; 3], "{change}");
+            let steps = admin(&preview);
+            assert!(steps.0 == 200 && admin(&change) == steps, "{change}: {steps:?}");
             assert!(attempts().any(|()| admin(list).1.contains(&format!("\"total\":{total}"))));
         }
     }
     assert_eq!(admin(&format!("delete-acl {}", ALICE_READS_OPEN.replace("READ", "ANY"))).0, 400);
+    assert_eq!(admin("set-user name=a:b&password=p").0, 400);
+    for user in ["alice", "alice2", "*"] {
+        assert_eq!(
+            admin(&format!("create-acl {}", ALICE_READS_OPEN.replace("alice", user))).0,
+            200
+        );
+    }
+    let of_alice = admin("acls?user=alice").1;
+    assert!(of_alice.contains(r#""total":2"#) && !of_alice.contains("alice2"), "{of_alice}");
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_config::topic::{cleaner_limits, log_config};
 use ottla_groups::Quoted;
-use ottla_metadata::cluster::{ClusterImage, ConfigResource};
+use ottla_metadata::cluster::{ClusterImage, ConfigResource, is_internal_topic};
 use ottla_storage::log_manager::LogStore;
 use ottla_system::sys::clock::{sleep, within};
 use ottla_system::sys::tasks::blocking;
@@ -17,7 +17,6 @@ use super::{FaultError, catch_up};
 use crate::BrokerParts;
 use crate::on_demand::{ActionError, PEER_TIMEOUT, in_time};
 use crate::other_replicas::OtherReplicas;
-use crate::reset::topics::is_internal;
 use crate::steps::committed;
 
 /// After this time, all records that were acknowledged are older than `retention.ms=1`.
@@ -95,7 +94,8 @@ async fn maintain(
     let mut replicas = parts.partitions.online();
     replicas.retain(|replica| {
         let name = &*replica.name().topic;
-        topic.map_or_else(|| !is_internal(name), |topic| topic == name) && applies(&image, name)
+        topic.map_or_else(|| !is_internal_topic(name), |topic| topic == name)
+            && applies(&image, name)
     });
     replicas.order_by(|a, b| a.name().cmp(b.name()));
     within(PEER_TIMEOUT, committed(&replicas)).await;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_groups::Quoted;
-use ottla_metadata::cluster::{ClusterImage, PartitionRegistration, Topic};
+use ottla_metadata::cluster::{ClusterImage, PartitionRegistration, Topic, is_internal_topic};
 use ottla_metadata::controller::{
     AlterReassignments, ElectLeaders, ElectionKind, PartitionRef, Reassignment, Results, is_moving,
 };
@@ -21,7 +21,6 @@ use crate::BrokerParts;
 use crate::on_demand::{
     NO_QUORUM, RETRY_DELAY, check_active, check_retriable, in_time, wait_until_visible,
 };
-use crate::reset::topics::is_internal;
 
 /// How long the move of a leader waits for a replica that is not in sync yet.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -132,7 +131,7 @@ async fn elect(
 pub fn find_topic<'a>(image: &'a ClusterImage, name: &str) -> Result<&'a Arc<Topic>, FaultError> {
     image.topic(name).ok_or_else(|| {
         let names = image.topics.values().map(|topic| topic.name.to_string());
-        let known = choices(names.filter(|name| !is_internal(name)));
+        let known = choices(names.filter(|name| !is_internal_topic(name)));
         FaultError::NotFound(format!("There is no topic {}; there are: {known}.", Quoted(name)))
     })
 }

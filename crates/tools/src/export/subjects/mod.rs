@@ -13,13 +13,13 @@ use ottla_formats::schemas::RegistryError;
 use ottla_formats::schemas::client::context_of;
 use ottla_formats::schemas::listing::{Listing, Versions};
 use ottla_formats::schemas::subject_reader::{self as reader, Lines, items};
+use ottla_operations::topics::REGISTRY_TOPIC;
 use ottla_schemas::Format;
 use ottla_types::{SortedSet, TopicPartition};
 use serde_json::{Map, Value};
 
 use self::unlisted::Listed;
 use super::Export;
-use super::topics::REGISTRY_TOPIC;
 use crate::Failure;
 use crate::schemas::options::Registry;
 

@@ -1,22 +1,21 @@
-//! Reads the names that a user has typed, above all for a new ACL. `[P]`
+//! Reads the names that a user has typed for a new ACL. `[P]`
 //!
 //! Like Kafka, the broker stores names that no request can have. Such an ACL looks valid and does nothing.
 
 use ottla_metadata::controller::invalid_name;
 use ottla_security::acl::{PatternType, ResourceType, java_text};
 
-/// Removes the blanks and invisible characters that come with pasted text.
-pub fn trimmed(text: &str) -> &str {
-    text.trim_matches(|it: char| {
-        it.is_whitespace() || matches!(it, '\u{200b}'..='\u{200f}' | '\u{feff}')
-    })
-}
+use crate::typed::trimmed;
 
 /// Returns the principal to store, or why no client can have it.
 pub fn principal(text: &str) -> Result<String, String> {
     match text.split_once(':').map(|(kind, name)| (trimmed(kind), trimmed(name))) {
         Some(("User", name)) if name.len() > 1 && name.ends_with('*') => {
             Err("A principal cannot be a pattern. Name one user, or write User:* for all.".into())
+        }
+        // A comma alone is no sign of a list, because the name in a certificate has commas.
+        Some(("User", name)) if name.to_lowercase().contains("user:") => {
+            Err("An ACL has one principal. Add an ACL for each user.".into())
         }
         Some(("User", name)) if !name.is_empty() => Ok(format!("User:{name}")),
         _ => Err(format!(
@@ -71,8 +70,9 @@ mod tests {
     #[test]
     fn names_are_trimmed_or_refused() {
         assert_eq!(principal(" User: CN=*.a b\u{200b}").unwrap(), "User:CN=*.a b");
+        assert_eq!(principal("User:CN=a,O=b").unwrap(), "User:CN=a,O=b");
         assert_eq!(principal("User:*").unwrap(), "User:*");
-        for text in ["bob", "user:bob", "Group:a", "User: ", "User:app-*"] {
+        for text in ["bob", "user:bob", "Group:a", "User: ", "User:app-*", "User:shop,User:bob"] {
             assert!(principal(text).is_err(), "{text}");
         }
         for (text, stored) in

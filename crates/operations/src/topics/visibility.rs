@@ -3,21 +3,21 @@
 use ottla_client::leaders::by_topic;
 use ottla_client::{Client, metadata_request};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::delete_topics_response::DeletableTopicResult;
 use ottla_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
-use ottla_types::{SortedMap, SortedSet, TopicPartition};
+use ottla_types::{SortedMap, SortedSet, TopicId, TopicPartition};
 
-/// Waits until the topics exist with at least so many partitions.
-pub fn wait_for_creation(client: &mut Client, names: &[&str], partitions: usize) {
-    wait_for_topics(client, names, &|topic| topic.partitions.len() >= partitions);
+/// Waits until each topic exists with at least so many partitions.
+pub fn wait_for_partition_counts(client: &mut Client, counts: &SortedMap<&str, usize>) {
+    wait_for_topics(client, &Vec::from_iter(counts.keys().copied()), &|topic| {
+        let count = counts.get(topic.name.as_deref().unwrap_or_default());
+        count.is_none_or(|count| topic.partitions.len() >= *count)
+    });
 }
 
 /// Waits until the topics are gone, or have other ids because clients have created them again.
-pub fn wait_for_deletion(client: &mut Client, deleted: &[DeletableTopicResult]) {
-    let ids: SortedMap<_, _> =
-        deleted.iter().filter_map(|topic| Some((topic.name.as_deref()?, topic.topic_id))).collect();
+pub(super) fn wait_for_deletion(client: &mut Client, ids: &SortedMap<&str, TopicId>) {
     let names: Vec<_> = ids.keys().copied().collect();
     wait_for_topics(client, &names, &|topic| {
         let old_id = ids.get(topic.name.as_deref().unwrap_or_default());

@@ -1,0 +1,106 @@
+//! The verbs of `ottla topics` that change something: their previews, and what they accept and refuse.
+
+use serde_json::json;
+
+use crate::schemas::Registry;
+use crate::tools::Tools;
+
+#[test]
+fn a_dry_run_prints_the_steps_and_changes_nothing() {
+    let tools = Tools::with_topic();
+    tools.run("produce t -p 1", "a\nb\n").ok();
+    tools.out("topics alter t -c retention.ms=1d");
+    let before = tools.json("topics describe");
+    for (line, steps) in [
+        (
+            "create u -c retention.ms=1h",
+            "Create topic u with 1 partition, a replication factor of 1 and retention.ms=3600000.\n",
+        ),
+        ("create t --if-not-exists", ""),
+        (
+            "alter t -c retention.ms=1h -p 4",
+            "Change retention.ms of topic t from 86400000 to 3600000.\n\
+             Raise the partitions of topic t from 3 to 4.\n",
+        ),
+        ("empty t", "Empty topic t, which deletes up to 2 records.\n"),
+        ("delete t", "Delete topic t, with up to 2 records.\n"),
+    ] {
+        assert_eq!(tools.out(&format!("topics {line} --dry-run")), steps);
+    }
+    assert_eq!(tools.json("topics describe"), before);
+}
+
+#[test]
+fn a_dry_run_refuses_what_the_run_would() {
+    let tools = Tools::with_topic();
+    tools.out("topics create prices -c cleanup.policy=compact");
+    for (line, reason) in [
+        ("create t", "already exists"),
+        ("create u -r 2", "replication factor"),
+        ("alter t -c retention.ms=soon", "were not changed"),
+        ("alter t -p 4 --replica-assignment 1,1,1,7", "got no new partitions"),
+        ("empty prices", "cleanup.policy"),
+    ] {
+        tools.run(&format!("topics {line} --dry-run"), "").fails(1, reason);
+        tools.run(&format!("topics {line}"), "").fails(1, reason);
+    }
+}
+
+#[test]
+fn json_has_the_steps_that_were_done_and_the_errors() {
+    let tools = Tools::with_topic();
+    tools.out("topics create prices -c cleanup.policy=compact");
+    let emptied = tools.run("topics empty t prices --json", "");
+    let printed: serde_json::Value = serde_json::from_str(&emptied.out).unwrap();
+    assert_eq!(emptied.code, Some(1));
+    assert_eq!(printed["steps"], json!(["Empty topic t, which deletes all its records."]));
+    assert!(printed["errors"][0].as_str().unwrap().starts_with("prices-0 was not emptied"));
+    let steps = ["Delete topic t, with all its records."];
+    let deleted = json!({ "dry_run": false, "errors": [], "steps": steps });
+    assert_eq!(tools.json("topics delete t"), deleted);
+}
+
+#[test]
+fn several_names_are_all_deleted_or_none() {
+    let tools = Tools::with_topic();
+    tools.out("topics create --topic a");
+    tools.out("topics create b");
+    tools.run("topics delete a typo", "").fails(1, "'typo' does not exist");
+    assert_eq!(tools.out("topics list"), "a\nb\nt\n");
+    tools.out("topics delete a b a");
+    tools.out("topics delete a t --if-exists");
+    assert_eq!(tools.json("topics list"), json!([]));
+}
+
+#[test]
+fn a_topic_that_has_grown_still_exists() {
+    let tools = Tools::with_topic();
+    tools.out("topics create t -p 2 --if-not-exists");
+    tools.run("topics create t -p 4 --if-not-exists", "").fails(1, "count is 3, not 4");
+}
+
+#[test]
+fn the_topic_of_the_brokers_registry_keeps_its_schemas() {
+    let registry = Registry::start();
+    registry.run("schemas register s - --type avro", r#""string""#).ok();
+    let tools = &registry.tools;
+    for line in
+        ["delete", "delete --dry-run", "empty", "alter -p 2", "alter -c cleanup.policy=delete"]
+    {
+        tools.run(&format!("topics {line} _schemas"), "").fails(1, "would use their ids again");
+    }
+    tools.out("topics alter _schemas -c max.message.bytes=5MB");
+    assert_eq!(tools.json("topics describe _schemas")[0]["configs"]["cleanup.policy"], "compact");
+}
+
+#[test]
+fn a_verb_waits_for_the_quota_and_kafkas_tool_does_not() {
+    let tools = Tools::start(&["controller.quota.window.num=2"]);
+    tools.out("configs --alter --client-defaults --add-config controller_mutation_rate=5");
+    for name in ["a", "b"] {
+        tools.out(&format!("topics create {name} -p 15"));
+    }
+    tools.out("topics --create --topic c --partitions 500");
+    let refused = tools.run("topics --create --topic d", "");
+    assert!(refused.code == Some(1) && refused.out.contains("quota"), "{refused:?}");
+}
