@@ -97,10 +97,8 @@ fn the_topic_of_the_brokers_registry_keeps_its_schemas() {
 fn a_verb_waits_for_the_quota_and_kafkas_tool_does_not() {
     let tools = Tools::start(&["controller.quota.window.num=2"]);
     tools.out("configs --alter --client-defaults --add-config controller_mutation_rate=5");
-    for name in ["a", "b"] {
-        tools.out(&format!("topics create {name} -p 15"));
-    }
-    tools.out("topics --create --topic c --partitions 500");
+    tools.out("topics create a -p 15");
+    tools.out("topics create b -p 500");
     let refused = tools.run("topics --create --topic d", "");
     assert!(refused.code == Some(1) && refused.out.contains("quota"), "{refused:?}");
 }
