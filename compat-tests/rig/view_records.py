@@ -171,10 +171,11 @@ class RecordTasks:
 
     def refused_records_are_named(self):
         page = self.page
-        records = [{"key": None if n in (500, 501, 700) else str(n), "value": "v"} for n in range(1500)]
-        self.tasks.write("keyless", records)
-        self.tasks.write("keyed", [], "--partitions 1 --config cleanup.policy=compact")
-        page.go("topics/keyless")
+        # Only the broker knows the exact size of a batch, so a preview lets these pass.
+        records = [{"key": str(n), "value": "v" * (1935 if n in (500, 501, 700) else 1)} for n in range(1500)]
+        self.tasks.write("uneven", records)
+        self.tasks.write("keyed", [], "--partitions 1 --config max.message.bytes=2000")
+        page.go("topics/uneven")
         self.click("Resend all")
         page.fill(name="keyed")
         page.confirm("1,500 records will be written to keyed")

@@ -23,6 +23,14 @@ pub fn run_on(broker: &TestBroker, line: &str, input: &str) -> Finished {
 }
 
 #[test]
+fn a_compacted_topic_needs_a_key_in_every_record() {
+    let tools = Tools::start(&[]);
+    tools.out("topics create t -c cleanup.policy=compact");
+    let input = "{\"key\":\"k\",\"value\":\"v\"}\n{\"value\":\"v\"}\n";
+    refuses(&tools.run("produce t --json", input), "Line 2: the record has no key");
+}
+
+#[test]
 fn other_formats_are_not_cut_into_lines() {
     let tools = Tools::start(&[]);
     for line in [r#"{"id":1}:{"name":"a"}"#, r#"{"name":"a"}"#] {

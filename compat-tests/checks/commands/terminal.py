@@ -79,7 +79,7 @@ def a_banner_and_then_only_news(binary: Path) -> None:
         expect(r'full log.\n\S+ Created topic "greetings" with 1 partition\n.*now has.*\n.*Stabilized group "readers".*\n.*is empty.*\n'
                r'.*assigned 3 partitions.*\n.*has left\n.*Deleted topic "greetings"\n\Z', terminal.text())
         broker.run("topics create prices -c cleanup.policy=compact")
-        broker.run("produce prices", "no key", code=1)
+        broker.run("verifiable-producer --topic prices --max-messages 1")
         terminal.see("Refused: Produce")
         with closing(wire.Connection(broker.address)) as connection:
             connection.call(wire.frame(SASL_HANDSHAKE, 1, wire.text("PLAIN")))

@@ -267,6 +267,10 @@ impl<'p> WritePlan<'p> {
         for part in [Part::Value, Part::Key] {
             self.check_stored_bytes(producer, input, part)?;
         }
+        if record.key.is_none() && self.topic.is_compacted(producer)? {
+            let reason = || format!("the record has no key, and {} is compacted", self.topic.name);
+            self.findings.refuse(Problem::NoKey, reason)?;
+        }
         self.check_size(producer, &record)?;
         if let Some(timestamp) = self.timestamp(input).filter(|_| !self.topic.is_new) {
             self.check_timestamp(producer, timestamp)?;

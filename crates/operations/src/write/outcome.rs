@@ -146,6 +146,8 @@ pub enum Problem {
     ForeignId(Part),
     /// The registry cannot say whether the topic has a schema.
     RegistryDown,
+    /// The topic is compacted, and the record has no key.
+    NoKey,
     /// The record exceeds a limit of the producer or the topic.
     TooLarge,
     /// This part does not fit the subject that the plan has chosen. It cannot be accepted.
@@ -235,7 +237,8 @@ impl Findings {
             return Ok(());
         }
         let refusal = Refusal { problem, reason: reason() };
-        if !self.collects || problem == Problem::TooLarge {
+        // The broker would refuse these, whatever the user says.
+        if !self.collects || matches!(problem, Problem::NoKey | Problem::TooLarge) {
             return Err(WriteError::Refused(refusal));
         }
         if self.refusals.len() < MAX_FINDINGS && !self.refusals.contains(&refusal) {

@@ -54,6 +54,7 @@ pub fn with_way_out(Refusal { problem, reason }: Refusal, topic: &str) -> String
             format!("`ottla topics alter {topic} --config retention.ms=-1` prevents that")
         }
         Problem::NullText => "--tombstone writes a real null".into(),
+        Problem::NoKey => "Add --key or --key-separator".into(),
         Problem::KeyOrder => "`ottla consume --sort time` puts the records in order".into(),
         Problem::CustomPartitioner | Problem::UnreadKeys => {
             "Name its partition with --partition, or a hash with -X partitioner=, such as java"

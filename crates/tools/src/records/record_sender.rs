@@ -149,6 +149,7 @@ impl ItemSender for RecordSender<'_> {
         if !is_whole {
             // The producer reports such a record, and the rest of a stream is still written.
             self.plan.allow(Problem::TooLarge);
+            self.plan.allow(Problem::NoKey);
         }
         let mut check = |Item { place, text, schema }: Item<'_>| {
             if producer.client().is_stopping() {
