@@ -25,11 +25,12 @@ use super::{Answer, HttpState, RequestBody, access};
 /// Maximum size of the body of a request.
 pub const MAX_BODY_BYTES: usize = 16 << 10;
 
-const ROUTES: [&str; 6] = [
+const ROUTES: [&str; 7] = [
     "/faults/rules",
     "/faults/rules/ID",
     "/faults/unfired",
     "/faults/requests",
+    "/faults/pending",
     "/faults/fetches",
     "/faults/actions/NAME",
 ];
@@ -205,9 +206,14 @@ async fn route(
             faults.clear_requests();
             json!({})
         }
+        // GET /faults/pending: Lists the requests that rules are holding or delaying. They appear among the recent requests when they end.
+        ("GET", ["pending"]) => {
+            let pending = parts.faults.iter().flat_map(|it| it.pending(parts.clock.wall()));
+            return Ok(list("pending", &Vec::from_iter(pending), format::request));
+        }
         // GET /faults/fetches: Lists the offsets that each connection has fetched from each partition.
         ("GET", ["fetches"]) => return Ok(fetches(parts)),
-        (_, ["fetches" | "unfired"]) => return Err(Failure::Method("GET")),
+        (_, ["fetches" | "pending" | "unfired"]) => return Err(Failure::Method("GET")),
         (_, ["rules", _] | ["requests"]) => return Err(Failure::Method("GET, DELETE")),
         (
             _,

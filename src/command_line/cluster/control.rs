@@ -196,6 +196,9 @@ impl Control {
                 ledger.collect_requests(processes, caller, &processes.running()).await?;
                 Ok(json!({ "requests": ledger.requests_after(after) }))
             }
+            ("GET", ["pending"], None, _) => {
+                Ok(json!({ "pending": ledger().await.pending(processes, caller).await? }))
+            }
             ("DELETE", ["requests"], None, _) => {
                 ledger().await.clear_requests(processes, caller).await.map(done)
             }

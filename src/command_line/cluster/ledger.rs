@@ -44,6 +44,15 @@ struct Copies {
     last_request: u64,
 }
 
+impl Copies {
+    /// Adds the node to one of its requests, and gives it the cluster's id of its rule.
+    fn of_cluster(&self, node: u16, mut request: Value) -> Value {
+        request["rule"] = json!(self.ids.get(&number(&request["rule"])));
+        request["node"] = node.into();
+        request
+    }
+}
+
 #[derive(Default)]
 pub struct Ledger {
     rules: SortedMap<u64, Rule>,
@@ -281,13 +290,11 @@ impl Ledger {
             };
             // Times are rounded, and must not change the order of one node's requests.
             let mut end = 0;
-            for mut request in listed {
+            for request in listed {
                 let duration = request["duration_ms"].as_f64().unwrap_or_default() as u64;
                 end = end.max(number(&request["time_ms"]) + duration);
                 copies.last_request = number(&request["id"]);
-                request["rule"] = json!(copies.ids.get(&number(&request["rule"])));
-                request["node"] = node.into();
-                new.push((end, request));
+                new.push((end, copies.of_cluster(node, request)));
             }
         }
         new.order_by_key(|(end, _)| *end);
@@ -298,6 +305,24 @@ impl Ledger {
         }
         self.requests.drain(..self.requests.len().saturating_sub(MAX_REQUESTS));
         outcome
+    }
+
+    /// Returns the requests that rules are holding or delaying on the running nodes, the oldest first.
+    pub async fn pending(
+        &mut self,
+        processes: &Processes,
+        caller: Caller<'_>,
+    ) -> Result<Vec<Value>, Refusal> {
+        let mut all = Vec::new();
+        for node in processes.running() {
+            let listed = caller.call(node, Method::GET, "/faults/pending", Bytes::new()).await?;
+            if let Some(Value::Array(listed)) = listed.map(|mut it| it["pending"].take()) {
+                let copies = self.copies(processes, node);
+                all.extend(listed.into_iter().map(|it| copies.of_cluster(node, it)));
+            }
+        }
+        all.order_by_key(|it| number(&it["time_ms"]));
+        Ok(all)
     }
 
     pub fn requests_after(&self, id: u64) -> Vec<&Value> {

@@ -15,9 +15,11 @@ pub mod unfired;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use ottla_config::{Config, keys};
 use ottla_system::sys::watch;
+use ottla_types::{SortedMap, Timestamp};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
@@ -37,8 +39,16 @@ pub struct FaultState {
     /// Wakes the held requests when a rule is removed.
     removals: watch::Sender<()>,
     pub recent: Arc<dyn RequestList>,
+    /// The requests on which a rule has fired, and that have not ended. Connections limit their number.
+    pending: Mutex<Pending>,
     /// True once the node stops. That ends actions, which must not reach closed logs.
     pub stopping: watch::Sender<bool>,
+}
+
+#[derive(Debug, Default)]
+struct Pending {
+    last_id: u64,
+    requests: SortedMap<u64, RecentRequest>,
 }
 
 impl FaultState {
@@ -56,7 +66,8 @@ impl FaultState {
             }
             let stopping = watch::Sender::new(false);
             let (rules, removals) = (Mutex::default(), watch::Sender::new(()));
-            Arc::new(Self { rules, is_armed: false.into(), removals, recent, stopping })
+            let pending = Mutex::default();
+            Arc::new(Self { rules, is_armed: false.into(), removals, recent, pending, stopping })
         })
     }
 
@@ -76,6 +87,28 @@ impl FaultState {
             self.removals.send_replace(());
         }
         result
+    }
+
+    /// Lists a request as pending, until [`Self::end_pending`] gets the returned id.
+    pub fn add_pending(&self, request: RecentRequest) -> u64 {
+        let mut pending = self.pending.lock();
+        pending.last_id += 1;
+        let id = pending.last_id;
+        pending.requests.insert(id, RecentRequest { id, ..request });
+        id
+    }
+
+    pub fn end_pending(&self, id: u64) {
+        self.pending.lock().requests.remove(&id);
+    }
+
+    /// Returns the requests that rules hold or delay, the oldest first, with their durations so far.
+    pub fn pending(&self, now: Timestamp) -> Vec<RecentRequest> {
+        let so_far = |request: &RecentRequest| RecentRequest {
+            duration: Duration::from_millis((now.0 - request.time_ms).try_into().unwrap_or(0)),
+            ..request.clone()
+        };
+        self.pending.lock().requests.values().map(so_far).collect()
     }
 
     /// Waits until the rule with this id is removed. Returns false if the node stops first.

@@ -62,7 +62,7 @@ pub trait RequestList: fmt::Debug + Send + Sync {
 }
 
 /// What a request concerns, and what has become of it. That of a usual Produce needs no allocation.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Summary {
     first_topic: Option<Arc<str>>,
     other_topics: Vec<Arc<str>>,

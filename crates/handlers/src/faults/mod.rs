@@ -25,7 +25,7 @@ use bytes::Bytes;
 use ottla_broker::client_ids::{is_client_id_of_nodes, is_key_sample};
 use ottla_broker::events::Event;
 use ottla_broker::faults::FaultState;
-use ottla_broker::faults::recent::Summary;
+use ottla_broker::faults::recent::{EndedRequest, Summary, cut};
 use ottla_broker::faults::rule::{Effect, Part};
 use ottla_broker::faults::rule_set::{Candidate, Hit};
 use ottla_broker::reset::readers::note_request;
@@ -36,6 +36,7 @@ use ottla_protocol::request::RequestError;
 use ottla_protocol::{Chunk, DecodeError, ErrorCode, Reader, response};
 use ottla_system::sys::clock::sleep;
 use ottla_system::sys::page_cache::run_blocking;
+use ottla_types::Timestamp;
 use tracing::{debug, error};
 
 use self::target::{Codec, Failure, Parsed};
@@ -109,7 +110,7 @@ async fn run(
             drop((parsed, turn));
             return serve(call, body, is_large).await;
         }
-        let new = || Entry { emitter: call.emitter(), summary: Summary::default() };
+        let new = || Entry { emitter: call.emitter(), summary: Summary::default(), pending: None };
         let mut entry = listed.take().unwrap_or_else(new);
         // Normal dispatch refuses what cannot be parsed.
         let plan =
@@ -194,6 +195,7 @@ fn decide(
     let Some(Hit { id, rule, effect, error }) = hit else { return Plan::Serve(None) };
     debug!("Rule {id} fires on {api} from {} (client id {client_id:?})", call.connection);
     (entry.summary.rule, entry.summary.error) = (Some(id), error);
+    entry.list_as_pending(state, call);
     match error {
         // Only this response has another version than its request.
         Some(ErrorCode::UnsupportedVersion) if api == Api::ApiVersions => {
@@ -232,11 +234,34 @@ fn with_body(mut frame: Reader, body: &[u8]) -> Reader {
 struct Entry {
     emitter: Emitter,
     summary: Summary,
+    /// Its id among the pending requests, once a rule has fired.
+    pending: Option<u64>,
+}
+
+impl Entry {
+    fn list_as_pending(&mut self, state: &FaultState, call: &Call) {
+        let (context, clock) = (call.context(), &call.parts.clock);
+        let duration = clock.monotonic().saturating_sub(self.emitter.received);
+        let request = EndedRequest {
+            id: 0,
+            time: Timestamp(clock.wall().0 - duration.as_millis() as i64),
+            client_id: cut(context.client_id).into(),
+            address: call.connection.peer,
+            api: context.api,
+            version: context.api_version,
+            duration,
+            summary: self.summary.clone(),
+        };
+        // After one rule has held it, another can fire.
+        if let Some(earlier) = self.pending.replace(state.add_pending(request.to_recent())) {
+            state.end_pending(earlier);
+        }
+    }
 }
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        let Self { emitter, summary } = self;
+        let Self { emitter, summary, pending } = self;
         if summary.rule.is_some() {
             let members = &emitter.broker.members;
             if !summary.responded {
@@ -247,6 +272,9 @@ impl Drop for Entry {
         }
         let took = emitter.broker.clock.monotonic().saturating_sub(emitter.received);
         emitter.emit(|| Event::Ended { summary: std::mem::take(summary), took });
+        if let Some((state, id)) = emitter.broker.faults.as_ref().zip(*pending) {
+            state.end_pending(id);
+        }
     }
 }
 
