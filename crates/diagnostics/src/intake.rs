@@ -83,7 +83,7 @@ impl Observer for Diagnostics {
             let json = match *tag {
                 charts::TAG => {
                     let query = serde_json::from_slice(data).ok()?;
-                    serde_json::to_vec(&charts::Report::of(broker, &query))
+                    serde_json::to_vec(&charts::Report::of(broker, &query).await)
                 }
                 report::TAG => {
                     let query = serde_json::from_slice(data).ok()?;

@@ -9,6 +9,7 @@
 //! A node knows only the partitions that it leads and the groups that it coordinates. So the page adds
 //! up the reports of all brokers.
 
+mod findings;
 mod sampler;
 mod uncommitted;
 
@@ -25,6 +26,8 @@ use ottla_system::sys::hash::HashMap;
 use ottla_types::{Sort as _, SortedMap, Timestamp};
 use serde::{Deserialize, Serialize};
 
+pub use self::findings::Remark;
+use self::findings::each_once;
 pub use self::sampler::run;
 use crate::Diagnostics;
 use crate::recorder::Finding;
@@ -83,7 +86,8 @@ pub struct Report {
     pub omitted_flows: usize,
     /// The time and the line of the log, for the group of the query.
     pub notices: Vec<(i64, String)>,
-    pub hints: Vec<serde_json::Value>,
+    /// The newest first. Those of a topic or a group include its refused requests.
+    pub hints: Vec<Remark>,
 }
 
 impl Query {
@@ -156,22 +160,39 @@ fn known(value: f64) -> Option<f64> {
 }
 
 impl Report {
-    /// That of this node. The caller checks the rights, except for the topics in the series.
-    pub fn of(parts: &BrokerParts, query: &Query) -> Self {
+    /// That of this node. The caller checks the rights, except for the topics in the series and the
+    /// names in the hints.
+    pub async fn of(parts: &BrokerParts, query: &Query) -> Self {
+        let viewer =
+            query.viewer.as_ref().map(|it| (Principal::user(it.user.as_str()), it.address));
+        let may_describe = |kind, name: &str| {
+            viewer.as_ref().is_none_or(|(user, address)| {
+                parts.allows(user, *address, Operation::Describe, kind, name)
+            })
+        };
         let names = [(ResourceType::Topic, &query.topic), (ResourceType::Group, &query.group)];
-        let is_wanted = |hint: &&Finding| {
-            // To open the page of a topic or a group is to ask about it.
-            let is_requested = names.iter().any(|(_, name)| name.is_some());
-            (is_requested || !hint.is_only_on_request)
+        // To open the page of a topic or a group is to ask about it.
+        let is_requested = names.iter().any(|(_, name)| name.is_some());
+        let is_wanted = |finding: &Finding, is_refusal| {
+            (is_requested || !(is_refusal || finding.is_only_on_request))
                 && names.iter().all(|(kind, name)| {
-                    let has =
-                        |name: &str| hint.resources.iter().any(|it| it == &(*kind, name.into()));
+                    let has = |name: &str| finding.names(*kind).any(|it| **it == *name);
                     name.as_deref().map(cut).is_none_or(has)
                 })
+                && finding.resources.iter().all(|(kind, name)| may_describe(*kind, name))
         };
         let Diagnostics { recorder, has_charts, .. } = Diagnostics::of(parts);
-        let hints =
-            recorder.hints(Timestamp(0)).iter().filter(is_wanted).map(Finding::to_json).collect();
+        let mut hints = Vec::new();
+        let lists =
+            [(recorder.hints(Timestamp(0)), false), (recorder.refusals(Timestamp(0)), true)];
+        for (findings, is_refusal) in lists {
+            for finding in findings {
+                if is_wanted(&finding, is_refusal) {
+                    hints.extend(Remark::of(parts, finding, is_refusal).await);
+                }
+            }
+        }
+        let hints = each_once(hints);
         if !has_charts {
             return Self { hints, ..Self::default() };
         }
@@ -179,13 +200,7 @@ impl Report {
             recorder.look_at_all_groups();
         }
         let notices = query.group.as_ref().map(|it| recorder.look_at_group(it)).unwrap_or_default();
-        let viewer =
-            query.viewer.as_ref().map(|it| (Principal::user(it.user.as_str()), it.address));
-        let is_visible = |topic: &str| {
-            viewer.as_ref().is_none_or(|(user, address)| {
-                parts.allows(user, *address, Operation::Describe, ResourceType::Topic, topic)
-            })
-        };
+        let is_visible = |topic: &str| may_describe(ResourceType::Topic, topic);
         Self { hints, notices, ..recorder.with_samples(|samples| query.apply(samples, is_visible)) }
     }
 
@@ -205,6 +220,7 @@ impl Report {
         self.omitted_flows += other.omitted_flows;
         self.notices.extend(other.notices);
         self.hints.extend(other.hints);
+        self.hints = each_once(std::mem::take(&mut self.hints));
     }
 }
 

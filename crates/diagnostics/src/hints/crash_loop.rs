@@ -20,6 +20,7 @@ use ottla_security::acl::ResourceType;
 use ottla_types::{Offset, TopicPartition};
 
 use super::Finding;
+use crate::recorder::Cause;
 use crate::recorder::observations::{
     Client, Ending, Observation, Observations, START_WINDOW, Start, Subject,
 };
@@ -161,7 +162,8 @@ pub fn hint(group: &str, found: &CrashLoop, records: &[(&TopicPartition, i64)]) 
         shell_word(group, "GROUP"),
         offset.saturating_add(1),
     );
-    let hint = Finding::new("crash-loop", Some(&found.client_id), text);
+    let hint = Finding::new("crash-loop", Some(&found.client_id), text)
+        .caused_by(Cause::Uncommitted((*partition).clone(), *offset));
     let topics = records.iter().take(1 + MAX_NAMED).map(|it| &it.0.topic);
     let hint = topics.fold(hint, |hint, topic| hint.about(ResourceType::Topic, topic));
     Some(hint.about(ResourceType::Group, &cut(group).into()))

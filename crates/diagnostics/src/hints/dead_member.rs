@@ -15,6 +15,7 @@ use ottla_groups::Quoted;
 use ottla_security::acl::ResourceType;
 
 use super::{DEV_ADVICE, Finding};
+use crate::recorder::Cause;
 use crate::report::state::{Group, HEARTBEAT_MS, Member};
 
 /// A client that has lost its connection is usually back after this time.
@@ -58,7 +59,7 @@ pub fn hint(group: &Group, session_timeout_ms: Option<i64>, removes_dead: bool) 
     );
     let mut hint = Finding::new("dead-member", Some(&Arc::from(&*dead.client_id)), text);
     hint.member = Some(cut(&dead.id).into());
-    Some(hint.about(ResourceType::Group, &cut(&group.name).into()))
+    Some(hint.caused_by(Cause::Watched).about(ResourceType::Group, &cut(&group.name).into()))
 }
 
 fn is_awaited(group: &Group, member: &Member) -> bool {

@@ -12,11 +12,11 @@ use ottla_security::acl::ResourceType::{Group, Topic, TransactionalId};
 use ottla_types::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 
 use super::{DEV_ADVICE, crash_loop};
-use crate::recorder::Finding;
 use crate::recorder::observations::{
     Client, Ends, Kafka3, Limit, Observation, Observations, REBALANCE_WINDOW, Route, START_WINDOW,
     Subject,
 };
+use crate::recorder::{Cause, Finding};
 
 /// A client is stuck if it has asked for an address so often within [`START_WINDOW`], and has begun
 /// at least [`MIN_WAIT`] ago.
@@ -320,6 +320,7 @@ impl Past<'_> {
             waited.as_secs()
         );
         let hint = of_client("open-transaction", &client.id, &rest).about(Topic, &partition.topic);
+        let hint = hint.caused_by(Cause::Watched);
         name.into_iter().fold(hint, |hint, name| hint.about(TransactionalId, name))
     }
 }
@@ -357,7 +358,7 @@ fn idle_member(
     };
     // An application can have more threads than partitions.
     let hint = of_client("idle-member", client_id, &rest).only_on_request(partitions > 0);
-    hint.about(Topic, topic).about(Group, group)
+    hint.caused_by(Cause::Watched).about(Topic, topic).about(Group, group)
 }
 
 fn different_subscriptions(
@@ -373,6 +374,7 @@ fn different_subscriptions(
         Quoted(&client_ids[1])
     );
     of_client("different-subscriptions", &client_ids[0], &rest)
+        .caused_by(Cause::Watched)
         .only_on_request(true)
         .about(Topic, topic)
         .about(Group, group)
@@ -386,6 +388,7 @@ fn similar_topic(client: &Client, topic: &Arc<str>, other: &Arc<str>) -> Finding
         Quoted(other)
     );
     of_client("similar-topic", &client.id, &rest)
+        .caused_by(Cause::ExistingTopics)
         .only_on_request(true)
         .about(Topic, topic)
         .about(Topic, other)
@@ -408,7 +411,7 @@ fn batch_too_large(
          records or batches (batch.size).",
         Quoted(topic)
     );
-    of_client("too-large", &client.id, &rest).about(Topic, topic)
+    of_client("too-large", &client.id, &rest).caused_by(Cause::TooLarge(size)).about(Topic, topic)
 }
 
 fn too_few_brokers(
@@ -427,7 +430,9 @@ fn too_few_brokers(
         setting
             .map_or_else(|| "its replication factor".to_owned(), |it| format!("the broker's {it}"))
     );
-    of_client("replication-factor", &client.id, &rest).about(Topic, topic)
+    of_client("replication-factor", &client.id, &rest)
+        .caused_by(Cause::MissingTopic)
+        .about(Topic, topic)
 }
 
 fn first_write_fails(client: &Client, topic: &Arc<str>) -> Finding {
@@ -457,7 +462,9 @@ fn too_few_in_sync(
          {in_sync}. Bring the other brokers back, or lower min.insync.replicas: {alter} \
          --add-config min.insync.replicas={in_sync}"
     );
-    of_client("min-isr", &client.id, &rest).about(Topic, &partition.topic)
+    of_client("min-isr", &client.id, &rest)
+        .caused_by(Cause::TooFewInSync(partition.clone()))
+        .about(Topic, &partition.topic)
 }
 
 fn expects_kafka3(client_id: &Arc<str>, topic: Option<&Arc<str>>, cause: &Kafka3) -> Finding {

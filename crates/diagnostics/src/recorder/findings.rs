@@ -4,8 +4,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::cluster::ClusterImage;
+use ottla_protocol::ErrorCode;
 use ottla_security::acl::ResourceType;
-use ottla_types::Timestamp;
+use ottla_types::{Timestamp, TopicPartition};
 
 use super::Recorder;
 use super::budget::{IN_USE, Keep, Weigh};
@@ -35,6 +37,26 @@ pub struct Finding {
     pub count: u64,
     /// Healthy applications give this hint, too, so the log leaves it out.
     pub is_only_on_request: bool,
+    pub cause: Cause,
+}
+
+/// A `Cause` says how to find out whether a finding still holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// Something has happened, and only its recurrence shows that it was not corrected.
+    Event,
+    /// The finding is reported again every second or so, as long as it holds.
+    Watched,
+    /// Its group has not got past the record at this offset.
+    Uncommitted(TopicPartition, i64),
+    /// This partition has fewer replicas in sync than its topic requires.
+    TooFewInSync(TopicPartition),
+    /// Its topic takes no batch of this size.
+    TooLarge(usize),
+    /// Its topic does not exist.
+    MissingTopic,
+    /// All of its topics exist.
+    ExistingTopics,
 }
 
 impl Finding {
@@ -49,7 +71,18 @@ impl Finding {
             time: Timestamp::NONE,
             count: 1,
             is_only_on_request: false,
+            cause: Cause::Event,
         }
+    }
+
+    #[must_use]
+    pub fn caused_by(self, cause: Cause) -> Self {
+        Self { cause, ..self }
+    }
+
+    /// Returns the names of its topics, or of its other resources of one type.
+    pub fn names(&self, kind: ResourceType) -> impl Iterator<Item = &Arc<str>> {
+        self.resources.iter().filter(move |it| it.0 == kind).map(|it| &it.1)
     }
 
     #[must_use]
@@ -58,7 +91,7 @@ impl Finding {
     }
 
     pub fn to_json(&self) -> serde_json::Value {
-        let first = |wanted| self.resources.iter().find(|it| it.0 == wanted).map(|it| &*it.1);
+        let first = |wanted| self.names(wanted).next().map(|it| &**it);
         serde_json::json!({
             "kind": self.kind,
             "text": self.text,
@@ -74,6 +107,13 @@ impl Finding {
     pub fn about(mut self, kind: ResourceType, name: &Arc<str>) -> Self {
         self.resources.push((kind, Arc::clone(name)));
         self
+    }
+
+    /// Returns true if a client has only looked for a topic before it was created. Clients then ask again.
+    pub fn is_early_lookup(&self, image: &ClusterImage) -> bool {
+        self.kind == ErrorCode::UnknownTopicOrPartition.name()
+            && self.text.starts_with("Metadata ")
+            && matches!(&self.resources[..], [(ResourceType::Topic, name)] if image.topic(name).is_some())
     }
 
     /// True if they differ at most in their evidence, such as a partition or a size.

@@ -11,7 +11,6 @@ use ottla_coordinator::{group, transaction};
 use ottla_logging::RecentWarnings;
 use ottla_metadata::cluster::ClusterImage;
 use ottla_protocol::ErrorCode;
-use ottla_security::acl::ResourceType;
 use ottla_system::sys::clock::within;
 use ottla_types::{Sort as _, SortedMap, SortedSet, Timestamp};
 
@@ -21,7 +20,7 @@ use super::state::{
 };
 use super::{coordinator_of, counts, groups};
 use crate::Diagnostics;
-use crate::recorder::{Finding, Recorder};
+use crate::recorder::Recorder;
 
 /// A coordinator responds only when its records are replicated, which a frozen follower prevents. This
 /// is less than the time that another node waits for the response.
@@ -265,13 +264,6 @@ fn keep_newest(state: &mut State) -> bool {
         & cut_list(&mut state.offset_fetches, |it| it.time)
 }
 
-/// Returns true if a client has only looked for a topic before it was created. Clients then ask again.
-fn is_early_lookup(refusal: &Finding, image: &ClusterImage) -> bool {
-    refusal.kind == ErrorCode::UnknownTopicOrPartition.name()
-        && refusal.text.starts_with("Metadata ")
-        && matches!(&refusal.resources[..], [(ResourceType::Topic, name)] if image.topic(name).is_some())
-}
-
 fn add_messages(
     parts: &BrokerParts,
     image: &ClusterImage,
@@ -280,7 +272,7 @@ fn add_messages(
     into: &mut Vec<Message>,
 ) {
     let (hints, mut refusals) = (recorder.hints(since), recorder.refusals(since));
-    refusals.retain(|refusal| !is_early_lookup(refusal, image));
+    refusals.retain(|refusal| !refusal.is_early_lookup(image));
     for (kind, findings) in [(MessageKind::Hint, hints), (MessageKind::Refusal, refusals)] {
         for finding in findings {
             let resources = finding.resources.iter().map(|it| (it.0 as i8, it.1.to_string()));

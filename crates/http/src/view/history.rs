@@ -33,7 +33,7 @@ pub fn describe(source: &Source<'_>, mut query: Query) -> Result<History, Refusa
     let others = source.image.unfenced_brokers().filter(|it| it.id != parts.node_id);
     let requests = others.map(|it| (it.id, request.clone())).collect();
     let responses = source.runtime.block_on(source.others.call(parts, &source.image, requests));
-    let mut report = Report::of(parts, query);
+    let mut report = source.runtime.block_on(Report::of(parts, query));
     let mut counted = vec![parts.node_id];
     for (id, DescribeClusterResponse { unknown_tagged_fields: fields, .. }) in responses {
         let field = fields.iter().find(|it| it.tag == TAG);
@@ -48,8 +48,8 @@ pub fn describe(source: &Source<'_>, mut query: Query) -> Result<History, Refusa
             && (it.measure == Measure::Writes || may_see_group(&it.name))
     });
     report.hints.retain(|it| {
-        it["topic"].as_str().is_none_or(|name| source.may_describe_topic(name))
-            && it["group"].as_str().is_none_or(may_see_group)
+        it.topic.as_deref().is_none_or(|name| source.may_describe_topic(name))
+            && it.group.as_deref().is_none_or(may_see_group)
     });
     let missing = source.image.brokers.keys().filter(|id| !counted.contains(id));
     Ok(History { report, step: STEP.as_secs(), missing: missing.map(|id| id.0).collect() })
