@@ -134,9 +134,9 @@ class Firefox(Browser):
         return [line for line in new if line.startswith("JavaScript error: http")]
 
 
-def wait(what, condition):
+def wait(what, condition, patience=PATIENCE):
     """Waits until a condition holds; its errors count as not yet."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + patience
     while True:
         try:
             found = condition()
@@ -145,7 +145,7 @@ def wait(what, condition):
         if found:
             return found
         if time.monotonic() > deadline:
-            raise RuntimeError(f"not seen within {PATIENCE} s: {what}")
+            raise RuntimeError(f"not seen within {patience} s: {what}")
         time.sleep(0.05)
 
 

@@ -59,7 +59,7 @@ class Visit(Page):
         self.use("Resend all")
         self.fill(name="refunds")
         self.see("1 record will be written", "Left out: 2 records")
-        self.go("topics/refunds")
+        self.go("topics/refunds?from=oldest")
         self.use("Export")
         self.see("1 record will be exported", "Left out: 2 records")
         for target, lag in (("earliest", "5"), ("latest", "0")):
@@ -180,7 +180,7 @@ class Visit(Page):
 
     def fits(self):
         """No page is wider than the screen."""
-        for path, text in [("topics", "orders"), ("topics/orders", "Newest"), ("topics/orders/partitions", "Topic id"), ("groups/billing/members", "billing-1"),
+        for path, text in [("topics", "orders"), ("topics/orders", "50 records"), ("topics/orders/partitions", "Topic id"), ("groups/billing/members", "billing-1"),
                            ("flow", "billing"), ("groups/audit", "Reset offsets"), ("topics/orders/settings", "Source"), ("brokers", "PLAINTEXT"), ("brokers/1", "Source")]:
             self.go(path, text)
             self.check_layout()
@@ -299,7 +299,7 @@ def pictures(visit, directory):
     for size in SIZES:
         for scheme in ("light", "dark"):
             visit.browser.show_as(size, scheme)
-            for name, path, text in [("topics", "topics", "orders"), ("records", "topics/orders", "Newest"), ("partitions", "topics/orders/partitions", "Topic id"),
+            for name, path, text in [("topics", "topics", "orders"), ("records", "topics/orders", "50 records"), ("partitions", "topics/orders/partitions", "Topic id"),
                                      ("group", "groups/billing", "Committed"), ("groups", "groups", "billing"), ("broker", "brokers/1", "Source"),
                                      ("brokers", "brokers", "PLAINTEXT"), ("decoded", "topics/shipments", "Utrecht"), ("subjects", "schemas", "Avro"),
                                      ("flow", "flow", "billing"), ("subject", "schemas/invoices-value", "proto3"),

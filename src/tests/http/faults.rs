@@ -63,8 +63,8 @@ fn rules_are_added_counted_and_removed_and_requests_listed() {
     assert_eq!(page("GET /api/groups")["total"], 1);
     assert_eq!(page("GET /api/faults")["requests"][0], last["requests"][0]);
     assert_eq!(
-        page("GET /api/faults?filter=Prod"),
-        json!({ "rules": [rule], "requests": [produce] })
+        page("GET /api/faults?filter=+pROD+"),
+        json!({ "rules": [rule], "requests": [produce], "matching": 1, "kept": {"1": 1}, "cluster": false })
     );
     assert_eq!(ask("DELETE /faults/rules/1", ""), (200, rule));
     assert_eq!(ask("POST /faults/rules", RULE).1["id"], 2);

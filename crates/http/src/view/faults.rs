@@ -11,8 +11,9 @@ use hyper::{Request, StatusCode};
 use ottla_broker::faults::{FaultError, json as format};
 use ottla_network::HttpClient;
 use ottla_system::sys::clock::within;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use ottla_system::sys::hash::HashMap;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::{HttpState, Peer, Refusal, Started, TIMEOUT, access, parsed};
 
@@ -23,25 +24,47 @@ const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 #[derive(Deserialize)]
 struct Query {
-    /// Text in the API, client id, group, error or a topic, or `rule ID`.
+    /// Text in the API, client id, group, error or a topic, in any case, or `rule ID`.
     #[serde(default)]
     filter: String,
 }
 
-impl Query {
-    fn matches(&self, request: &Value) -> bool {
-        let filter = self.filter.trim();
-        if let Some(Ok(id)) = filter.strip_prefix("rule ").map(str::parse::<u64>) {
-            return request["rule"] == id;
-        }
-        let fields = ["api", "client_id", "group", "error"].map(|name| &request[name]);
-        let topics = request["topics"].as_array().into_iter().flatten();
-        topics.chain(fields).filter_map(Value::as_str).any(|text| text.contains(filter))
+/// `filter` is in lower case.
+fn matches(filter: &str, request: &Value) -> bool {
+    if let Some(Ok(id)) = filter.strip_prefix("rule ").map(str::parse::<u64>) {
+        return request["rule"] == id;
     }
+    let fields = ["api", "client_id", "group", "error"].map(|name| &request[name]);
+    let topics = request["topics"].as_array().into_iter().flatten();
+    topics.chain(fields).filter_map(Value::as_str).any(|text| text.to_lowercase().contains(filter))
+}
 
-    /// Returns the requests to show, from all requests with the oldest first.
-    fn select(&self, requests: impl DoubleEndedIterator<Item = Value>) -> Vec<Value> {
-        requests.rev().filter(|it| self.matches(it)).take(SHOWN).collect()
+#[derive(Serialize)]
+struct Page {
+    rules: Vec<Value>,
+    /// The pending requests come first, and then the newest.
+    requests: Vec<Value>,
+    /// The number of all requests that match.
+    matching: usize,
+    /// The number of requests that are kept for each rule. The others that it has hit were dropped.
+    kept: HashMap<u64, usize>,
+    cluster: bool,
+}
+
+impl Page {
+    /// Both lists of requests have the oldest first.
+    fn new(query: &Query, rules: Vec<Value>, mut pending: Vec<Value>, ended: Vec<Value>) -> Self {
+        pending.iter_mut().for_each(|it| it["pending"] = true.into());
+        let mut requests = Vec::from_iter(ended.into_iter().chain(pending).rev());
+        let mut kept = HashMap::default();
+        for rule in requests.iter().filter_map(|it| it["rule"].as_u64()) {
+            *kept.entry(rule).or_default() += 1;
+        }
+        let filter = query.filter.trim().to_lowercase();
+        requests.retain(|it| matches(&filter, it));
+        let matching = requests.len();
+        requests.truncate(SHOWN);
+        Self { rules, requests, matching, kept, cluster: false }
     }
 }
 
@@ -59,8 +82,9 @@ pub async fn describe(
     let own_rules = Vec::from_iter(state.with_rules(|it| it.all()).iter().map(format::status));
     let announced = broker.parts.services.get().and_then(|it| it.http.as_ref());
     let Some(control) = announced.filter(|it| Some(&it.instance) != node.instance.get()) else {
-        let requests = query.select(state.recent.after(0).iter().map(format::request));
-        return super::json(&json!({ "rules": own_rules, "requests": requests }));
+        let lists = [state.pending(broker.parts.clock.wall()), state.recent.after(0)];
+        let [pending, ended] = lists.map(|it| it.iter().map(format::request).collect());
+        return super::json(&Page::new(&query, own_rules, pending, ended));
     };
     let mut rules = ask_control(control.address, "rules", request).await?;
     // A rule that was added at this node's own address is unknown to the control address.
@@ -70,9 +94,9 @@ pub async fn describe(
         (rule["id"], rule["node"]) = (Value::Null, broker.parts.node_id.0.into());
         rules.push(rule);
     }
-    let requests = ask_control(control.address, "requests", request).await?;
-    let requests = query.select(requests.into_iter());
-    super::json(&json!({ "rules": rules, "requests": requests, "cluster": true }))
+    let pending = ask_control(control.address, "pending", request).await?;
+    let ended = ask_control(control.address, "requests", request).await?;
+    super::json(&Page { cluster: true, ..Page::new(&query, rules, pending, ended) })
 }
 
 /// A node has its own id and counts for its copy of a cluster's rule.

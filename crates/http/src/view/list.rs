@@ -40,9 +40,9 @@ pub fn too_many_to_sort(most: usize, what: &str) -> Refusal {
 }
 
 impl ListQuery {
-    /// For topics and groups, the filter is one part of the name, with its blanks.
+    /// For topics and groups, the filter is one part of the name, with the blanks inside it.
     pub fn is_part_of(&self, name: &str) -> bool {
-        name.to_lowercase().contains(&self.filter.to_lowercase())
+        name.to_lowercase().contains(&self.filter.trim().to_lowercase())
     }
 
     pub fn matches(&self, text: &str) -> bool {

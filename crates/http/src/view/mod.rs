@@ -237,7 +237,7 @@ impl View {
         }
         let name = path.strip_prefix("/api/")?;
         let data = match node.started.get() {
-            // GET /api/faults [filter]: Lists the fault injection rules and recent requests. In `ottla cluster`, it covers all nodes.
+            // GET /api/faults [filter]: Lists the fault injection rules, and pending and recent requests. In `ottla cluster`, it covers all nodes.
             Some(broker) if name == "faults" && form.is_none() => {
                 faults::describe(node, broker, peer, request).await
             }
@@ -298,7 +298,7 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
     match name {
         // GET /api/overview: Returns the cluster, its brokers, and this broker's load.
         "overview" => json(&overview::overview(source)),
-        // GET /api/history [topic] [group] [flows]: Returns recent rates, lag, rebalances and hints from all brokers. `flows=true` adds the producers and consumers of each topic.
+        // GET /api/history [topic] [group] [flows]: Returns recent rates, lag, rebalances, and the hints that still hold, from all brokers. For a topic or group, `hints` includes its refused requests. `flows=true` adds the producers and consumers of each topic.
         "history" => json(&history::describe(source, parsed(query)?)?),
         // GET /api/topics [filter] [internal] [hide-schemas] [skip] [sort] [reverse]: Lists one page of topics. `hide-schemas=true` leaves out the schema registry's topic. In this and the other lists, `sort` names the field to sort by.
         "topics" => json(&topics::list(source, &parsed(query)?)?),
@@ -340,9 +340,24 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
     }
 }
 
+/// An error begins with "The field" and its name, which the page replaces with the field's label.
 fn parsed<T: DeserializeOwned>(query: &str) -> Result<T, Refusal> {
-    serde_urlencoded::from_str(query)
-        .map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, format!("Invalid query: {error}.")))
+    let fields = serde_urlencoded::Deserializer::new(form_urlencoded::parse(query.as_bytes()));
+    serde_path_to_error::deserialize(fields).map_err(|error| {
+        let (field, cause) = (error.path(), error.inner().to_string());
+        if let Some(name) = cause.strip_prefix("missing field ") {
+            return Refusal::missing(name.trim_matches('`'));
+        }
+        let reason = match &*cause {
+            _ if field.iter().next().is_none() => format!("Invalid query: {cause}."),
+            "invalid digit found in string" | "cannot parse integer from empty string" => {
+                format!("The field {field} must be a whole number, written in digits.")
+            }
+            _ if cause.starts_with("number too ") => format!("The field {field} is out of range."),
+            _ => format!("The field {field} is not valid: {cause}."),
+        };
+        Refusal::new(StatusCode::BAD_REQUEST, reason)
+    })
 }
 
 fn json(data: &impl Serialize) -> Result<Vec<u8>, Refusal> {

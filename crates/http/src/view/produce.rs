@@ -11,6 +11,7 @@ use ottla_operations::write::{
     Buffers, InputRecord, SearchLimit, SourceTopic, WriteError, WriteOptions, WritePlan,
     content_size,
 };
+use ottla_protocol::ErrorCode;
 use ottla_schemas::Notation;
 use ottla_security::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
@@ -48,6 +49,9 @@ struct Form {
     record: Option<String>,
     /// The record was read from this topic, in the partition that it names.
     from: Option<String>,
+    /// If `record` is a tombstone, its key is deleted wherever it has a value.
+    #[serde(default)]
+    delete: bool,
     /// Nothing is written.
     #[serde(default)]
     check: bool,
@@ -276,7 +280,7 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
         source: form.from.as_deref().map(|name| source_topic(source, name)).transpose()?,
         replaces_ids: form.from.is_some(),
         uses_current_time: true,
-        deletes_keys: json.is_none() && form.value.is_none(),
+        deletes_keys: if json.is_some() { form.delete } else { form.value.is_none() },
         collects_refusals: true,
         ..parsed::<Schemas>(fields)?.options(source)?
     };
@@ -303,12 +307,7 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let gap = plan.finish(&mut producer, SEARCH_LIMIT, 0)?;
     let delivery = flush(producer)?;
     if let Some(error) = delivery.error {
-        let mut refusal = Refusal::from(error);
-        if delivery.count > 0 {
-            refusal.reason =
-                format!("Only {} of the records were written: {}", delivery.count, refusal.reason);
-        }
-        return Err(refusal);
+        return Err(undelivered(error, delivery.count));
     }
     if let Some(reason) = gap {
         let text = format!(
@@ -318,6 +317,23 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
         return Err(Refusal::new(StatusCode::BAD_GATEWAY, text));
     }
     Ok(json!({ "count": delivery.count, "choices": choices(&mut plan) }))
+}
+
+/// The status is 504 if a second attempt could write records twice.
+fn undelivered(error: ClientError, written: usize) -> Refusal {
+    let is_refused = matches!(error, ClientError::Refused(_))
+        && !matches!(
+            error.code(),
+            Some(ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend)
+        );
+    let cause = error.to_string();
+    let cause = cause.trim_end_matches('.');
+    let reason = match (is_refused, written) {
+        (true, 0) => return error.into(),
+        (true, _) => format!("Only {written} of the records were written: {cause}."),
+        (false, _) => format!("The write was not confirmed, but may have happened: {cause}."),
+    };
+    Refusal::new(StatusCode::GATEWAY_TIMEOUT, reason)
 }
 
 /// The caller checks the user's right to write. Unless it `writes`, the producer only serves a plan.

@@ -1,7 +1,7 @@
 // The last minutes: charts, and the hints that come with them.
-import { link } from './address.js';
-import { anchor, element, small } from './elements.js';
-import { count, number, rate, size, time } from './values.js';
+import { link, place, setQuery } from './address.js';
+import { anchor, button, element, small } from './elements.js';
+import { number, rate, size, time } from './values.js';
 
 const MIN_POINTS = 24; // a short history is not stretched further
 /** @type {Record<string, [string, (value: number) => string]>} */
@@ -52,12 +52,19 @@ export const uncounted = ({ missing }) => missing.length > 0
 export const charts = (history, ...measures) => history
   && element('section', { 'aria-label': 'The last minutes' }, element('div', { class: 'charts' }, measures.map(one => chart(one, history))), uncounted(history));
 
+/** @type {(hint: Hint) => HTMLElement} */
+function hint({ text, topic, group, time_ms: at, count: times, is_refusal: isRefusal, is_past: isPast }) {
+  const [title, pastTitle] = isRefusal ? ['Refused', 'Refused earlier'] : ['Hint', 'Earlier hint'];
+  return element('p', { class: isPast && 'past' }, element('b', {}, `${isPast ? pastTitle : title}: `), text, ' ', small(
+    times > 1 && `${number(times)} times, `, isPast && 'not since ', time(at).slice(0, 19),
+    topic && [' · ', anchor(link('topics', topic), topic)], group && [' · ', anchor(link('groups', group), group)]));
+}
+
+// The broker sends each once, and none whose cause it knows to have gone.
 /** @type {(history: { hints: Hint[] }, most?: number) => Content} */
 export function hints(history, most = 3) {
-  const all = history?.hints.toSorted((a, b) => b.time_ms - a.time_ms) ?? [];
-  return all.length > 0 && element('section', { class: 'notice warning', 'aria-label': 'Hints' },
-    all.slice(0, most).map(({ text, topic, group, time_ms: at, count: times }) => element('p', {}, element('b', {}, 'Hint: '), text, ' ', small(
-      time(at).slice(0, 19), times > 1 && `, ${number(times)} times`,
-      topic && [' · ', anchor(link('topics', topic), topic)], group && [' · ', anchor(link('groups', group), group)]))),
-    all.length > most && small(anchor(link('flow'), count(all.length - most, 'earlier hint'))));
+  const all = history?.hints.toSorted((a, b) => Number(a.is_past) - Number(b.is_past) || Number(a.is_refusal) - Number(b.is_refusal)) ?? [];
+  const shown = place().query.hints ? all : all.slice(0, most);
+  return all.length > 0 && element('section', { class: all[0].is_past ? 'notice quiet' : 'notice warning', 'aria-label': 'Hints' },
+    shown.map(hint), shown.length < all.length && button(`Show ${number(all.length - shown.length)} more`, () => setQuery({ hints: 'all' })));
 }

@@ -1,8 +1,10 @@
-// Records that `ottla produce` would refuse are written only after the user has ticked a box.
-import { post } from './api.js';
+// Records that `ottla produce` would refuse, or that may have been written already, are written only after the user has ticked a box.
+import { isUnanswered, post } from './api.js';
 import { element, problem } from './elements.js';
 
 const MAX_DOUBTS = 3;
+const DOUBTED = 409; // the status of records that the broker writes only with consent
+const UNCONFIRMED = 504; // the status of records of which some may have been written
 
 // A tick is no change of the values, which would take back the question.
 /** @type {(required: boolean) => HTMLLabelElement} */
@@ -17,22 +19,31 @@ export const consentTo = doubts => doubts.size > 0 && [
   checkbox(true),
 ];
 
-// For a dialog that learns of doubts when it sends. The tick counts only for the records that were refused.
+// For a dialog that learns of doubts when it sends. The tick counts only for the records that it was asked for.
 // `write` returns the sentences in which the broker says what it has chosen.
 /** @type {() => { field: HTMLElement, write: (fields: Query) => Promise<string[]> }} */
 export function recordWriter() {
   const field = Object.assign(checkbox(false), { hidden: true });
   const box = field.querySelector('input');
-  /** @type {string} */
-  let refused;
+  /** @type {{ records?: string, isDoubted?: boolean, risk?: Error }} */
+  let last = {};
   return { field, write: async fields => {
+    const records = JSON.stringify(fields);
+    const isTicked = box.checked && records === last.records;
+    if (records !== last.records) last = { records };
+    if (last.risk && !isTicked) throw last.risk;
     try {
-      return (await post('produce', { ...fields, anyway: box.checked && refused === JSON.stringify(fields) })).choices;
+      return (await post('produce', { ...fields, anyway: isTicked && last.isDoubted })).choices;
     } catch (error) {
-      refused = JSON.stringify(fields);
+      last.isDoubted ||= error.status === DOUBTED;
+      const isUnsure = isUnanswered(error) || error.status === UNCONFIRMED;
+      if (isUnsure) {
+        const cause = isUnanswered(error) ? 'The broker has not responded, so the write may have happened.' : error.message;
+        last.risk = new Error(`${cause} A second attempt can cause duplicates. Check the topic's records, or select “Write anyway”.`);
+      }
       box.checked = false;
-      field.hidden = error.status !== 409;
-      throw error;
+      field.hidden = !last.isDoubted && !last.risk;
+      throw isUnsure ? last.risk : error;
     }
   } };
 }

@@ -1,9 +1,10 @@
 // Buttons that change something, and the dialogs that they open.
 import { redraw } from './address.js';
-import { explain, session } from './api.js';
+import { explain, isUnanswered, session } from './api.js';
 import { bar, button, element, problem, quiet, valuesOf, visible } from './elements.js';
 
 const READ_ONLY = 'The web UI is read-only. Set ottla.http.view.write.enable=true.';
+const UNCONFIRMED = 'The broker is not responding. It may have done this all the same, so check the page before you try again.';
 const STALE_PREVIEW = 412; // the status of a change that is refused because its preview is out of date
 const TYPING = 200; // milliseconds without input before a preview is asked for
 const DOUBLE_PRESS = 500; // milliseconds within which a repeated click or Enter is not meant for what the first one has brought up
@@ -159,8 +160,9 @@ export function dialog(title, { fields = [], preview, summary, confirm, isDestru
         changed(0);
         redraw();
       }
-      if (box.open) failure.replaceChildren(problem(explain(error)));
-      else announce(explain(error));
+      const text = isUnanswered(error) ? UNCONFIRMED : explain(error);
+      if (box.open) failure.replaceChildren(problem(text));
+      else announce(text);
       submit.scrollIntoView({ block: 'nearest' });
     } finally {
       form.ariaBusy = null;

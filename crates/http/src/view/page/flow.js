@@ -4,7 +4,7 @@ import { getHistory, session } from './api.js';
 import { hints, lagSum, uncounted } from './charts.js';
 import { anchor, bar, button, element, empty, heading, small, visible } from './elements.js';
 import { shortened } from './names.js';
-import { search, sorted, table } from './tables.js';
+import { isFound, search, sorted, table } from './tables.js';
 import { count, number, rate, sum } from './values.js';
 
 /** @typedef {'client' | 'topic' | 'group'} Kind */
@@ -33,7 +33,7 @@ export async function flow(_, query) {
   const { filter = '' } = query;
   const selection = selectionOf(query);
   const all = merged(history.flows.filter(one => one.topic !== session.overview.schemasTopic));
-  const edges = (selection ? neighbours(all, selection) : all).filter(one => `${one.name} ${one.topic}`.toLowerCase().includes(filter.toLowerCase()));
+  const edges = (selection ? neighbours(all, selection) : all).filter(one => isFound(`${one.name} ${one.topic}`, filter));
   return [
     heading('Flow', { actions: selection && [
       selection.kind !== 'client' && anchor(link(`${selection.kind}s`, selection.name), `Open the ${selection.kind}`),

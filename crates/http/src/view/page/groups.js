@@ -156,7 +156,7 @@ async function reset(name, partitions, chosen) {
     return { name, topic, partition, to, at: to === 'time' ? millisOf(at) : at };
   };
   /** @type {(target: string) => FieldOptions} */
-  const only = target => ({ when: ({ to }) => to === target });
+  const only = target => ({ when: ({ to }) => to === target, 'data-sent-as': 'at' });
   dialog(`Reset the offsets of ${name}`, {
     fields: [
       topics.length > 0 && select('topic', 'Topic', [...(topics.length > 1 ? [['', 'All topics']] : []), ...topics, [OTHER_TOPIC, 'Another topic']], { value: chosen?.topic }),

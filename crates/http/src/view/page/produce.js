@@ -1,9 +1,9 @@
-// The dialogs that write records: new ones, and one again.
+// The dialogs that write records: new ones, one again, and the tombstone of one.
 import { explain, getOnce, ifMissing, post, session, topicNames } from './api.js';
 import { recordWriter } from './consent.js';
 import { dialog } from './dialogs.js';
 import { area, button, element, input, problem, select, small, suggestions, valuesOf, visible } from './elements.js';
-import { exactText, indented, isCut } from './fields.js';
+import { bytesOf, exactText, indented, isCut, line, textOf } from './fields.js';
 import { reloadRecords } from './records.js';
 import { originsOf } from './resend.js';
 import { fileName, schemaFiles } from './schema-files.js';
@@ -65,7 +65,9 @@ export function schemaFields(topic, values, isUsed) {
 
 /** @type {(topic: string, ownSubject: string) => HTMLElement} */
 function sampleButton(topic, ownSubject) {
-  const insert = button('Insert a sample', async () => {
+  // Inside a label, a button gets no name from its own text.
+  const label = 'Insert a sample';
+  const insert = button(label, async () => {
     const form = insert.closest('form');
     const { subject: named, version, message } = valuesOf(form);
     const subject = schemaFiles(topic).schema ? undefined : named || ownSubject;
@@ -79,7 +81,7 @@ function sampleButton(topic, ownSubject) {
     } catch (error) {
       form.querySelector('[role=alert]').replaceChildren(problem(explain(error)));
     }
-  });
+  }, { 'aria-label': label });
   /** @type {(values: Values) => unknown} */
   const when = ({ mode, subject }) => mode !== 'tombstone' && (subject || ownSubject || schemaFiles(topic).schema);
   return Object.assign(element('label', { class: 'sample' }, insert), { when });
@@ -105,8 +107,7 @@ export async function ownSubjects(name) {
       failure = error.message;
       return '';
     });
-  const key = await format('key');
-  const value = await format('value');
+  const [key, value] = await Promise.all([format('key'), format('value')]);
   const messages = [key, value].includes('PROTOBUF') && await newestMessages(name);
   return { 'own-key': key && `${name}-key`, 'own-value': value && `${name}-value`, ...messages, failure };
 }
@@ -214,6 +215,36 @@ export async function sendAgain(topic, record) {
       const choices = await writer.write({ ...rest, ...usedFiles(topic, values, isEdited), from: topic, record: JSON.stringify(fields) });
       if (rest.name === topic) reloadRecords();
       return [`Wrote 1 record to ${rest.name}.`, ...choices].join(' ');
+    },
+  });
+}
+
+// The tombstone has the stored bytes of the key, whatever their format.
+/** @type {(topic: string, record: TopicRecord) => void} */
+export function deleteKey(topic, { key, headers, partition }) {
+  if (bytesOf(key).length < key.size) throw new Error('This key is too large for this page.');
+  // Consumers cannot decode the key without the id of its schema.
+  const ids = jsonHeaders(headers.filter(([name]) => textOf(name) === '__key_schema_id'));
+  const record = JSON.stringify({ key: { base64: key.base64 }, value: null, headers: ids, partition });
+  const fields = { name: topic, from: topic, record, delete: true };
+  const writer = recordWriter();
+  dialog('Delete this key', {
+    fields: [writer.field],
+    preview: async () => {
+      const [{ settings }] = await Promise.all([getOnce('topic', { name: topic }), post('produce', { ...fields, check: true })]);
+      const cleanup = settings.find(one => one.name === 'cleanup.policy')?.value;
+      return [
+        element('p', {}, 'A tombstone for the key ', element('code', {}, line(key, '')), ` will be written to ${topic}.`),
+        cleanup && (cleanup.includes('compact') ? element('p', {}, 'Compaction will later remove the records with this key.')
+          : problem('The topic is not compacted, so the records with this key stay. Consumers only get the tombstone.')),
+      ];
+    },
+    confirm: 'Write tombstone',
+    isDestructive: true,
+    send: async () => {
+      const choices = await writer.write(fields);
+      reloadRecords();
+      return ['Wrote the tombstone.', ...choices].join(' ');
     },
   });
 }

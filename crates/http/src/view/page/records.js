@@ -1,20 +1,21 @@
 // The records of a topic: the controls that choose them, their list, and a single one.
 import { encoded, link, place, redraw, setQuery } from './address.js';
-import { explain, get, getOnce } from './api.js';
+import { explain, get, getOnce, isTemporary } from './api.js';
 import { action, announce, dialog, opener } from './dialogs.js';
 import { anchor, badge, bar, button, element, input, problem, quiet, select, small, update } from './elements.js';
 import { exportRecords } from './export.js';
 import { copyText, isCut, line, parsed, shown, textOf, whole } from './fields.js';
-import { sendAgain } from './produce.js';
+import { deleteKey, sendAgain } from './produce.js';
 import { sendAllAgain } from './resend.js';
 import { chooseSchemaFile, schemaFiles } from './schema-files.js';
 import { formatName, versionLink } from './schemas.js';
 import { FILTERS, LISTED_PARTITIONS } from './selection.js';
 import { headings, sorted } from './tables.js';
-import { ZONE, count, millisOf, number, shortTime, time } from './values.js';
+import { ZONE, count, millisOf, number, shortTime, sum, time } from './values.js';
 
 const ENOUGH = 50; // records to search for at first
 const MOST = 1000; // records that stay on the page while new ones arrive
+const CHEAP_SEARCH = 10000; // offsets that a filter goes through again without being asked to
 const MAX_COLUMNS = 12;
 const READINGS = [['', 'Automatic'], ['text', 'Text'], ['hex', 'Hex'], ['integer', 'Integer'], ['float', 'Float']];
 // Records that a consumer with read_committed does not get, or not yet.
@@ -25,6 +26,8 @@ const MARKS = { aborted: 'aborted', open: 'open', unknown: 'outcome unknown' };
 /** @type {RecordList} */
 let current;
 const section = Object.assign(element('section'), { isKept: true });
+// A phone shows most controls only on request, so that its first screen has records.
+let isUnfolded = false;
 
 export function reloadRecords() {
   current?.stop();
@@ -35,6 +38,7 @@ export function reloadRecords() {
 addEventListener('hashchange', () => {
   current?.stop();
   current = undefined;
+  isUnfolded = false;
   section.replaceChildren();
 });
 
@@ -48,7 +52,7 @@ function decodingOf(topic, query) {
 /** @type {(query: Values) => Query} */
 const selectionOf = query => ({
   from: query.from || 'newest', at: query.from === 'time' ? millisOf(query.at) : query.at, partition: query.partition,
-  ...Object.fromEntries(Object.keys(FILTERS).map(name => [name, query[name]])),
+  ...Object.fromEntries(Object.keys(FILTERS).map(name => [name, query[name]])), text: query.text?.trim(),
 });
 
 // The list follows its fields only after a request, so a dialog asks the fields themselves.
@@ -59,15 +63,24 @@ function selectedNow(topic) {
   return { ...decodingOf(topic, query), ...selectionOf(query), 'key-format': query['key-as'], 'value-format': query.as };
 }
 
+// The records that a live tail lists for the filters in the address.
+/** @type {(topic: string) => Promise<TopicRecord[]>} */
+async function tailedNow(topic) {
+  const { query } = place();
+  const list = listOf(topic, current.state, query, selectionOf(query));
+  if (list.isLive) await list.caughtUp.promise;
+  return list.rows.map(row => row.record);
+}
+
 /** @type {(topic: string, state: TopicState, query: Values, asked: Query) => RecordList} */
 function listOf(topic, state, query, asked) {
   const form = decodingOf(topic, query);
   const isSame = JSON.stringify([form, asked]) === JSON.stringify([current?.form, current?.asked]);
-  if (!isSame || current.state.id !== state.id) {
-    current?.stop();
-    current = new RecordList(form, asked);
-    // All records of a topic that was created again are new to its live tail. An empty position means each partition's start.
-    if (isSame && current.isLive) current.next = '@';
+  const before = current;
+  if (!isSame || before.state.id !== state.id) {
+    before?.stop();
+    current = new RecordList(form, asked, state);
+    if (before?.isLive && current.isLive && before.asked.partition === asked.partition) current.continueTail(before);
     current.read();
   }
   current.follow(state);
@@ -77,6 +90,7 @@ function listOf(topic, state, query, asked) {
 
 /** @type {(topic: string, state: TopicState, partition: string, offset: string, query: Values) => HTMLElement} */
 export function oneRecord(topic, state, partition, offset, query) {
+  section.classList.remove('folded');
   update(section, [bar(readings(query), schemaButton(topic)), listOf(topic, state, query, { partition, offset }).node]);
   return section;
 }
@@ -100,6 +114,13 @@ export function records(topic, state, query) {
   const { partitions } = state;
   const { from = '', at, partition } = query;
   const list = listOf(topic, state, query, selectionOf(query));
+  // What narrows the list is never hidden.
+  isUnfolded ||= ['key', 'header', 'field', 'partition', 'as', 'key-as'].some(name => query[name]) || !['', 'end'].includes(from);
+  section.classList.toggle('folded', !isUnfolded);
+  const unfold = () => {
+    isUnfolded = true;
+    redraw();
+  };
   /** @type {(name: string, placeholder: string) => HTMLElement} */
   const filter = (name, placeholder) => input(name, FILTERS[name], { type: 'search', placeholder, value: query[name], onchange: changed,
     // The button that clears a search causes no change.
@@ -107,15 +128,15 @@ export function records(topic, state, query) {
   update(section, [
     element('div', { class: 'bar filters' },
       filter('text', 'in keys, values and headers'), filter('key', 'exact key'), filter('header', 'name or name=value'),
-      filter('field', 'city=Oslo or total>100')),
-    bar(select('from', 'Show', [['', 'Newest first'], ['oldest', 'Oldest first'], ['end', 'Live tail'], ['offset', 'From offset'], ['time', 'From time']], { value: from, onchange: changed }),
+      filter('field', 'city=Oslo or total>100'), !isUnfolded && button('More', unfold, { class: 'unfold', 'aria-label': 'More filters and options' })),
+    element('div', { class: 'bar options' }, select('from', 'Show', [['', 'Newest first'], ['oldest', 'Oldest first'], ['end', 'Live tail'], ['offset', 'From offset'], ['time', 'From time']], { value: from, onchange: changed }),
       from === 'offset' && input('at', 'Offset', { type: 'number', min: 0, value: at, onchange: changed }),
       from === 'time' && input('at', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, value: at && time(millisOf(at)).slice(0, 19).replace(' ', 'T'), onchange: changed }),
       select('partition', 'Partition', [['', partitions.length > LISTED_PARTITIONS ? `The first ${LISTED_PARTITIONS}` : 'All'], ...partitions.map(one => one.index)], { value: partition, onchange: changed }),
       readings(query), schemaButton(topic),
-      element('div', { class: 'bar last' }, button(list.isLive ? 'Stop live tail' : 'Live tail', () => setQuery({ from: list.isLive ? '' : 'end', at: '' })),
+      element('div', { class: 'bar last' }, button(list.isLive ? 'Stop live tail' : 'Live tail', () => setQuery({ from: list.isLive ? '' : 'end', at: '' }), { class: 'tail' }),
         button('Refresh', reloadRecords), opener('Columns', () => chooseColumns(list)),
-        opener('Export', () => exportRecords(topic, selectedNow(topic), list.rows.map(row => row.record))),
+        opener('Export', async () => exportRecords(topic, selectedNow(topic), await tailedNow(topic))),
         action('Resend all', () => sendAllAgain(topic, selectedNow(topic)),
           { obstacle: list.isLive && 'Stop the live tail first.' }))),
     partitions.length > LISTED_PARTITIONS && !partition && problem(`Only the first ${LISTED_PARTITIONS} partitions are read. Choose another one above to see its records.`),
@@ -127,7 +148,7 @@ export function records(topic, state, query) {
 /** @type {(list: RecordList) => Promise<void>} */
 async function chooseColumns(list) {
   // A value that is cut is no JSON. One that has been deleted since only offers no fields.
-  for (const row of list.rows.slice(0, ENOUGH)) await list.complete(row).catch(explain);
+  for (const row of list.rows.slice(0, ENOUGH)) if (isCut(row.record)) await list.complete(row).catch(explain);
   /** @type {(json: unknown, above: string[]) => string[]} */
   const pathsIn = (json, above) => Array.isArray(json) ? json.flatMap(one => pathsIn(one, above))
     : json && typeof json === 'object' ? Object.entries(json).flatMap(([name, one]) => pathsIn(one, [...above, name])) : [above.join('.')];
@@ -152,6 +173,8 @@ class RecordList {
   rows = [];
   searched = 0;
   undecoded = '';
+  /** @type {string} */
+  failure;
   // The fields of the filter that no record has had.
   /** @type {string[]} */
   unseen;
@@ -160,16 +183,27 @@ class RecordList {
   // Where the next page begins.
   /** @type {string} */
   next;
+  // Where a live tail has begun, in the same form.
+  /** @type {string} */
+  start;
+  caughtUp = Promise.withResolvers();
+  // The list that is being read to replace the rows of this one.
+  /** @type {RecordList} */
+  successor;
+  news = element('div', { class: 'bar', hidden: true });
   head = element('thead');
   table = element('table', { class: 'records' }, this.head);
   status = element('div', { class: 'bar', role: 'status' });
-  node = Object.assign(element('div', { class: 'card' }, this.table, this.status), { isKept: true });
+  node = Object.assign(element('div', { class: 'card' }, this.news, this.table, this.status), { isKept: true });
 
   // `form` says how records are decoded, and `asked` which.
-  /** @param {Values} form @param {Query} asked */
-  constructor(form, asked) {
+  /** @param {Values} form @param {Query} asked @param {TopicState} state */
+  constructor(form, asked, state) {
     this.form = form;
     this.asked = asked;
+    // The topic as it is now, and as it was when the rows were read.
+    this.state = this.basis = state;
+    this.isFiltered = Object.keys(FILTERS).some(name => asked[name]);
     this.isLive = asked.from === 'end';
     this.columns = form.columns?.split(',').slice(0, MAX_COLUMNS) ?? [];
     // The end of a list that grows at its top is out of sight.
@@ -178,6 +212,22 @@ class RecordList {
 
   stop() {
     this.reading?.abort();
+    this.successor?.stop();
+    this.successor = undefined;
+  }
+
+  // A live tail with another filter or format goes through the same records again, as far as the page could hold them.
+  /** @type {(before: RecordList) => void} */
+  continueTail({ start, state }) {
+    // All records of a topic that was created again are new. An empty position means each partition's start.
+    this.start = state.id === this.state.id ? start : '@';
+    /** @type {(position: string) => string} */
+    const limited = position => {
+      const [index, offset] = position.split(':').map(Number);
+      const lowest = this.state.partitions[index]?.end - MOST;
+      return offset < lowest ? `${index}:${lowest}` : position;
+    };
+    this.next = this.start && `${this.start.split('@')[0].split(',').map(limited).join()}@`;
   }
 
   // Gets the topic as the broker has just described it, so the broker is responding.
@@ -189,14 +239,47 @@ class RecordList {
     const deleted = this.rows.filter(isDeleted);
     deleted.forEach(row => row.node.remove());
     this.rows = this.rows.filter(row => !isDeleted(row));
-    const isEmptied = deleted.length > 0 && !this.rows.length && !this.isLive;
-    if (isEmptied) {
-      // Records may have been written since.
-      this.stop();
-      Object.assign(this, { next: undefined, page: undefined, searched: 0 });
-    }
-    if (isEmptied || this.isInterrupted) this.read();
-    if (deleted.length > 0) this.report();
+    if (this.isInterrupted) this.read();
+    else if (deleted.length > 0) this.report();
+    if (!this.isLive) this.catchUp();
+  }
+
+  // A short list is read again when its topic changes. In a long one, rows would move away under the pointer, so it says what it lacks.
+  catchUp() {
+    /** @type {(state: TopicState) => Partition[]} */
+    const listed = ({ partitions }) => this.asked.partition ? partitions.filter(one => one.index === Number(this.asked.partition)) : partitions.slice(0, LISTED_PARTITIONS);
+    const [then, now] = [listed(this.basis), listed(this.state)];
+    const [old, recent] = [then, now].map(all => String(all.map(one => [one.start, one.end, one.size])));
+    const added = sum(now, one => Math.max(0, one.end - ((this.basis.partitions[one.index] ?? { end: 0 }).end ?? one.end)));
+    const isShort = this.rows.length + (this.rows.some(row => row.isOpen) ? added : 0) < ENOUGH;
+    const isCheap = !this.isFiltered || sum(now, one => one.end - one.start) <= CHEAP_SEARCH;
+    const isBackOnline = this.page?.offline.some(index => this.state.partitions[index]?.end != null);
+    const follows = Boolean(this.asked.offset) || isShort && isCheap || isBackOnline;
+    if (follows && (old !== recent || isBackOnline) && this.reading.signal.aborted && !this.successor) this.readAgain();
+    this.news.hidden = follows || !added;
+    update(this.news, this.news.hidden ? [] : [quiet(`${count(added, 'offset was', 'offsets were')} added since this list was read.`), button('Read again', reloadRecords)]);
+  }
+
+  // Rows that are still the same stay as they are, and so do all if the broker fails.
+  async readAgain() {
+    const fresh = this.successor = new RecordList(this.form, this.asked, this.state);
+    await fresh.read();
+    if (this.successor !== fresh || !this.reading.signal.aborted) return;
+    this.successor = undefined;
+    this.failure = fresh.failure;
+    if (fresh.isInterrupted) return this.report();
+    /** @type {(record: TopicRecord) => string} */
+    const placeOf = ({ partition, offset }) => `${partition}:${offset}`;
+    const old = new Map(this.rows.map(row => [placeOf(row.record), row]));
+    const rows = fresh.rows.map(({ record, isOpen }) => {
+      const row = old.get(placeOf(record));
+      return row && row.record.transaction === record.transaction ? row : this.rowOf(record, isOpen);
+    });
+    this.rows.filter(row => !rows.includes(row)).forEach(row => row.node.remove());
+    const { basis, next, page, searched, undecoded, unseen } = fresh;
+    Object.assign(this, { rows, basis, next, page, searched, undecoded, unseen });
+    this.arrange();
+    this.report();
   }
 
   // Requests pages until there is enough to look at, or all the time if new records are awaited.
@@ -211,20 +294,23 @@ class RecordList {
         this.report();
         this.page = await get('records', { ...this.form, ...this.asked, next: this.next }, signal);
         this.next = this.page.next;
+        this.start ??= this.next;
         this.searched += this.page.searched;
         this.undecoded ||= this.page.undecoded;
         const { unseen = [] } = this.page;
         this.unseen = [...new Set(this.unseen ?? unseen)].filter(path => unseen.includes(path));
         this.add(this.page.records);
         this.report();
+        if (!this.page.more || this.rows.length >= MOST) this.caughtUp.resolve();
         if (this.isLive && !this.page.more) await new Promise(resolve => setTimeout(resolve, 1000));
       } while (this.isLive || this.page.more && this.rows.length < enough);
     } catch (error) {
       if (!signal.aborted) {
         this.failure = explain(error);
-        this.isInterrupted = !error.status || error.status === 503 || this.isLive && ![400, 403].includes(error.status);
+        this.isInterrupted = isTemporary(error) || this.isLive && ![400, 403].includes(error.status);
       }
     }
+    this.caughtUp.resolve();
     if (this.reading.signal !== signal) return;
     this.stop();
     this.report();
@@ -233,7 +319,7 @@ class RecordList {
   report() {
     const { more, left = 0, offline = [], condition, mismatch } = this.page ?? {};
     const isBusy = !this.reading.signal.aborted;
-    const isFiltered = Object.keys(FILTERS).some(name => this.asked[name]);
+    const { isFiltered } = this;
     const found = this.rows.length ? count(this.rows.length, 'record') : isBusy || more ? 'Nothing found yet' : isFiltered ? 'No record matches' : 'No records';
     const searched = isFiltered ? `, searched ${number(this.searched)}${left ? ` of ${number(this.searched + left)}` : ''}` : '';
     const onclick = () => {
@@ -256,10 +342,16 @@ class RecordList {
     ]);
   }
 
+  /** @type {(record: TopicRecord, isOpen: boolean) => RecordRow} */
+  rowOf(record, isOpen) {
+    const row = { record, isOpen, isWhole: isOpen, node: element('tbody') };
+    this.draw(row);
+    return row;
+  }
+
   /** @type {(records: TopicRecord[], isOpen?: boolean) => void} */
   add(records, isOpen = false) {
-    const rows = records.map(record => ({ record, isOpen, isWhole: isOpen, node: element('tbody') }));
-    rows.forEach(row => this.draw(row));
+    const rows = records.map(record => this.rowOf(record, isOpen));
     this.rows = this.isLive ? [...rows.reverse(), ...this.rows] : [...this.rows, ...rows];
     if (this.isLive) this.rows.splice(MOST).forEach(row => row.node.remove());
     this.arrange();
@@ -294,11 +386,11 @@ class RecordList {
     this.report();
   }
 
-  // Loads what the list has left out of a record.
+  // Loads what the list has left out of a record. A registry that has failed may be back.
   /** @type {(row: RecordRow) => Promise<TopicRecord>} */
   async complete(row) {
-    const { partition, offset, error } = row.record;
-    if (!row.isWhole && !error && isCut(row.record)) row.record = await getOnce('record', { ...this.form, partition, offset });
+    const { partition, offset, error, key, value } = row.record;
+    if (!error && (!row.isWhole && isCut(row.record) || key?.schema?.error || value?.schema?.error)) row.record = await getOnce('record', { ...this.form, partition, offset });
     row.isWhole = true;
     return row.record;
   }
@@ -342,7 +434,8 @@ class RecordList {
     ];
     return [
       bar(quiet(`Partition ${partition} · ${time(at)}`), anchor(link('topics', topic, 'record', partition, offset), 'Link to this record'),
-        action('Resend', async () => sendAgain(topic, await this.complete(row)))),
+        action('Resend', async () => sendAgain(topic, await this.complete(row))),
+        key && action('Delete this key', async () => deleteKey(topic, await this.complete(row)), { kind: 'danger', obstacle: this.state.internal && 'Internal topics cannot be changed.' })),
       row.failure && problem(row.failure),
       part('Key', key, this.query['key-as']), part('Value', value, this.query.as),
       headers.map(([name, field]) => part(['Header ', line(name, 'text')], field, this.query.as === 'hex' ? 'hex' : '', timeNote(name, field))),

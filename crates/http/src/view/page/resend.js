@@ -1,5 +1,5 @@
 // Sends all records that the filters match again, as when a dead-letter topic is replayed.
-import { explain, getOnce, post, topicNames } from './api.js';
+import { explain, getOnce, isUnanswered, post, topicNames } from './api.js';
 import { consentTo } from './consent.js';
 import { dialog } from './dialogs.js';
 import { element, input, problem, suggestions } from './elements.js';
@@ -42,8 +42,7 @@ export async function withProgress(topic, total, { signal, progress }, write) {
       progress(state(), written, total);
     });
   } catch (error) {
-    const isUnanswered = error instanceof TypeError || error instanceof SyntaxError;
-    const end = isUnanswered ? `More may have been written, beginning with ${place}.` : `It stopped before ${place}.`;
+    const end = isUnanswered(error) ? `More may have been written, beginning with ${place}.` : `It stopped before ${place}.`;
     throw new Error(`${state()} ${explain(error)} ${end}`, { cause: error });
   } finally {
     reloadRecords();

@@ -94,6 +94,8 @@ const addUser = () => dialog('Add a user', {
 
 /** @type {(quota: Values) => Content} */
 function quotaLimit({ key, value }) {
+  // Kafka stores quotas as floating-point numbers, so this is the largest long too.
+  if (Number(value) >= 2 ** 63) return 'unlimited';
   const exact = `${Number(value).toLocaleString('en', { maximumFractionDigits: 20 })} ${QUOTA_UNITS[key] ?? ''}`;
   const size = Number(value) >= 1000 && readable(key, String(value));
   return size ? [`${size}/s`, small(exact)] : exact;

@@ -2,7 +2,7 @@
 import { post } from './api.js';
 import { action, dialog } from './dialogs.js';
 import { badge, bar, element, empty, input, quiet, select, small } from './elements.js';
-import { search, table } from './tables.js';
+import { isFound, search, table } from './tables.js';
 import { editableValue, plainValue, readable, unitExample } from './units.js';
 
 // Such as "7 days (604800000)".
@@ -69,7 +69,7 @@ export function settingsTable(kind, name, settings, { filter = '' }) {
       ['Value', 'value', 'short', valueCell],
       ['Source', 'origin', '', one => one.origin === 'default' ? quiet(one.origin) : badge(one.origin)],
       ['', null, 'actions', one => one.editable ? action('Edit', () => edit(kind, name, one)) : quiet('read-only')],
-    ], settings.filter(one => `${one.name} ${bothForms(one.name, one.value)} ${one.origin}`.toLowerCase().includes(filter.toLowerCase())),
+    ], settings.filter(one => isFound(`${one.name} ${bothForms(one.name, one.value)} ${one.origin}`, filter)),
     settings.length ? empty(`No settings match “${filter}”.`) : empty('No settings.', 'To see them, you need the DescribeConfigs permission.'))),
   ];
 }

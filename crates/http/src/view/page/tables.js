@@ -48,10 +48,18 @@ export function table(name, columns, rows, ifEmpty) {
   return rows.length ? draw(columns, sorted(rows, place().query[`sort-${name}`]), `sort-${name}`) : ifEmpty;
 }
 
+// On a phone, each row of this table takes several lines, so that its words stay whole.
+/** @type {(content: Content) => HTMLElement} */
+export const stacked = content => element('div', { class: 'stacked' }, content);
+
 /** @type {(label: string, value: string) => HTMLElement} */
 export const search = (label, value) => element('input', {
   type: 'search', 'aria-label': label, placeholder: label, value, oninput: event => setQuery({ filter: event.target.value, skip: '' }),
 });
+
+// As in the broker's searches, neither case nor the blanks around a pasted text count.
+/** @type {(text: string, filter?: string) => boolean} */
+export const isFound = (text, filter = '') => text.toLowerCase().includes(filter.trim().toLowerCase());
 
 // A list that the broker filters, sorts and cuts into pages. It is in the order of its first column unless told otherwise.
 /** @type {<Row = Values>(name: string, columns: Column<Row>[], ifEmpty: Content, options?: { more?: Query, controls?: Content }) => Promise<Content[]>} */

@@ -65,8 +65,8 @@ export async function topic([name, tab, partition, offset], query) {
   ]);
   /** @type {Record<string, () => Content[]>} */
   const pages = {
-    undefined: () => [records(name, { id, partitions }, query)],
-    record: () => [oneRecord(name, { id, partitions }, partition, offset, query)],
+    undefined: () => [records(name, { id, partitions, internal }, query)],
+    record: () => [oneRecord(name, { id, partitions, internal }, partition, offset, query)],
     partitions: () => [partitionTable(name, partitions), ...tiers(partitions.filter(one => one.tiers)), small(`Topic id ${id}`)],
     consumers: () => [
       table('groups', groupColumns, readers.groups, empty('No group reads this topic.', 'A group appears here when it has joined or committed an offset.')),

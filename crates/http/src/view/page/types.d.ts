@@ -6,7 +6,7 @@ type Values = Record<string, string>;
 type Query = Record<string, string | number | boolean>;
 type Page = (path: string[], query: Values) => Promise<Content[]>;
 type Column<Row> = [title: Content, field: string | null, kind?: string, content?: (row: Row) => Content];
-type FieldOptions = Partial<Record<'type' | 'value' | 'placeholder' | 'list' | 'pattern' | 'autocomplete' | 'min' | 'step' | 'rows' | 'required' | 'autofocus' | 'onchange' | 'oninput' | 'accept' | 'multiple' | 'readonly', Attributes[string]>>
+type FieldOptions = Partial<Record<'type' | 'value' | 'placeholder' | 'list' | 'pattern' | 'autocomplete' | 'min' | 'step' | 'rows' | 'required' | 'autofocus' | 'onchange' | 'oninput' | 'accept' | 'multiple' | 'readonly' | 'data-sent-as', Attributes[string]>>
   & { when?: (values: Values) => unknown; wide?: boolean };
 type Task = { signal: AbortSignal; progress: (text: string, done: number, total: number) => void };
 type Dialog = {
@@ -26,7 +26,7 @@ type Overview = {
 };
 type Flow = { measure: string; topic: string; name: string; value: number; is_bound: boolean };
 type Edge = { id: string; topic: string; name: string; reads: boolean; rate: number; lag: number; isBound?: boolean };
-type Hint = { text: string; topic: string; group: string; time_ms: number; count: number };
+type Hint = { text: string; topic: string; group: string; time_ms: number; count: number; is_refusal: boolean; is_past: boolean };
 type Minutes = {
   series: Record<string, number[]>; step: number; missing: number[]; flows: Flow[]; omitted_flows: number; notices: [number, string][]; hints: Hint[];
   is_lag_bound: boolean;
@@ -57,7 +57,7 @@ type OffsetRange = { partition: number; start: number; end: number; since?: numb
 type Matches = { ranges: OffsetRange[]; total: number; uncommitted: number; origins: Origin[]; undecoded?: string; condition?: string };
 type Uploaded = { format: string; state: string; read: number; first: string; doubts: string[]; choices: string[]; survey: string; stopped: string; partition: number | null };
 type SchemaFiles = { files: { name: string; base64: string }[]; message?: string };
-type TopicState = { id: string; partitions: Partition[] };
+type TopicState = { id: string; partitions: Partition[]; internal: boolean };
 type RecordRow = { record: TopicRecord; node: HTMLElement; isOpen: boolean; isWhole: boolean; failure?: string };
 type Version = { id: number; guid: string; version: number; schemaType: string; schema: string; references?: { name: string; subject: string; version: number }[] };
 type SubjectRow = { name: string; format: string; id: number };
@@ -79,7 +79,7 @@ type Responses = {
   subject: { versions: number[]; compatibility: string; shown: Version };
   broker: { settings: Setting[]; directories: { path: string; failed: boolean; replicas: number; size: number; free: number }[] };
   faults: {
-    cluster?: boolean;
+    cluster: boolean; matching: number; kept: Record<string, number>;
     rules: (Values & { delay_ms: number; hits: number; times: number })[];
     requests: (Values & { time_ms: number; duration_ms: number; topics: string[] })[];
   };

@@ -1,8 +1,9 @@
 // Shows the page of the current address, and keeps it up to date.
 //
-// A page is a function from path and query to elements, in a module of its own. It is called again every few seconds.
+// A page is a function from path and query to elements, in a module of its own. Every page is called again every few seconds,
+// and that is the only way in which it follows the broker.
 import { link, place } from './address.js';
-import { explain, get, session } from './api.js';
+import { TOO_MANY_LOGINS, explain, get, isTemporary, session } from './api.js';
 import { broker, brokers } from './brokers.js';
 import { anchor, empty, nodeOf, update, visible } from './elements.js';
 import { faults } from './faults.js';
@@ -12,10 +13,11 @@ import { loginForms } from './login.js';
 import { subject, subjects } from './schemas.js';
 import { security } from './security.js';
 import { topic, topics } from './topics.js';
-import { count } from './values.js';
+import { count, time } from './values.js';
 
 const PERIOD = 2000; // milliseconds between drawings, unless these are slow
 const PAUSE_FACTOR = 5;
+const SLOW = 1000; // milliseconds after which the previous page gives way, although the new one is not ready
 
 // For each section the pages of all and of one.
 const SECTIONS = new Map(Object.entries({
@@ -26,60 +28,78 @@ const SECTIONS = new Map(Object.entries({
 const byId = id => document.getElementById(id);
 const main = byId('main');
 let isNew = true; // the address has changed since the last drawing
-let hasFailed = false; // the broker or its registry has failed to respond since the last complete drawing
+let isDrawing = false;
+/** @type {number} */
+let drawnAt; // when the page on the screen was loaded, unless it only tells of an error
+// What is wrong with the cluster, and why the page is out of date.
+/** @type {{ cluster: (string | false)[], page: string[] }} */
+const trouble = { cluster: [], page: [] };
 
-/** @type {(error: Error) => boolean} */
-const isOutage = error => error instanceof TypeError || error.name === 'TimeoutError' || error.status >= 500;
+/** @type {(error: Error) => string} */
+const explainRefusal = error => error.status !== TOO_MANY_LOGINS ? explain(error)
+  : `Too many failed logins from this address. ${session.overview?.user ? 'You are still logged in, and this' : 'This'} page tries again by itself, which can take a minute.`;
+
+function showTrouble() {
+  const text = [...new Set([...trouble.cluster, ...trouble.page])].filter(Boolean).join(' ');
+  update(byId('trouble'), [text]);
+  byId('trouble').hidden = !text;
+}
 
 async function watch() {
-  /** @type {(string | false)[]} */
-  let trouble = [];
   try {
     const overview = session.overview = await get('overview', {}, AbortSignal.timeout(10000));
     const { counters, nodeId, user, state, brokers: all, offline, underReplicated } = overview;
     byId('state').textContent = visible([user, `Broker ${nodeId}, ${state.toLowerCase().replaceAll('_', ' ')}`, counters && count(counters.connections, 'connection')].filter(Boolean).join('\n'));
     document.querySelectorAll('.faults').forEach(one => one.toggleAttribute('hidden', !overview.faults));
     byId('read-only').hidden = overview.writable;
-    trouble = [
+    trouble.cluster = [
       overview.controllerId === null && 'No active controller: this page may be out of date.',
       ...all.filter(one => one.fenced).map(one => `Broker ${one.id} is fenced and does not serve clients.`),
       offline > 0 && `${count(offline, 'partition has', 'partitions have')} no leader.`,
       underReplicated > 0 && `${count(underReplicated, 'partition is', 'partitions are')} under-replicated.`,
     ];
   } catch (error) {
-    if (error.status !== 401) trouble = [explain(error)];
-    hasFailed ||= isOutage(error);
+    trouble.cluster = [error.status !== 401 && explainRefusal(error)];
   }
-  const text = trouble.filter(Boolean).join(' ');
-  update(byId('trouble'), [text]);
-  byId('trouble').hidden = !text;
+  showTrouble();
   byId('logout').hidden = !session.authorization;
 }
+
+async function load() {
+  const { path: [section, ...rest], query } = place();
+  const page = SECTIONS.get(section)?.[rest.length ? 1 : 0];
+  if (!page) throw new Error('There is no such page.');
+  document.title = [...rest.slice(0, 1), 'Ottla'].join(' – ');
+  document.querySelectorAll('#side a').forEach(one => { one.ariaCurrent = one.getAttribute('href') === link(section) ? 'page' : null; });
+  session.overview ??= await get('overview');
+  return page(rest, query);
+}
+
+/** @type {(error: Error) => Content[]} */
+const errorPage = error => error.status === 401 ? loginForms(() => watch().then(showNew))
+  : [empty(explainRefusal(error), anchor(link(place().path[0]), 'Back to the list'))];
 
 async function show() {
   session.drawing.abort();
   const { signal } = session.drawing = new AbortController();
-  const { path: [section, ...rest], query } = place();
-  let nodes;
-  try {
-    const page = SECTIONS.get(section)?.[rest.length ? 1 : 0];
-    if (!page) throw new Error('There is no such page.');
-    document.title = [...rest.slice(0, 1), 'Ottla'].join(' – ');
-    document.querySelectorAll('#side a').forEach(one => { one.ariaCurrent = one.getAttribute('href') === link(section) ? 'page' : null; });
-    session.overview ??= await get('overview');
-    nodes = await page(rest, query);
-    hasFailed = false;
-  } catch (error) {
-    if (!signal.aborted) hasFailed = isOutage(error);
-    // A broker that restarts does not take away what the user is reading.
-    if (!isNew && (error instanceof TypeError || error.status === 503)) return;
-    nodes = error.status === 401 ? loginForms(() => watch().then(showNew)) : [empty(explain(error), anchor(link(section), 'Back to the list'))];
-  }
-  if (signal.aborted) return;
-  if (!isNew) return update(main, nodes);
-  isNew = false;
+  isDrawing = true;
+  const slow = setTimeout(() => isNew && main.replaceChildren(empty('Loading…')), SLOW);
   const tab = document.activeElement.closest('main nav a')?.textContent;
-  main.replaceChildren(...nodes.map(nodeOf));
+  /** @type {{ nodes?: Content[], error?: Error }} */
+  const { nodes, error } = await load().then(all => ({ nodes: all }), failure => ({ error: failure }));
+  clearTimeout(slow);
+  if (signal.aborted) return;
+  isDrawing = false;
+  // A broker that restarts, or a registry that fails, does not take away what the user is reading.
+  const isKept = error && isTemporary(error) && !isNew && drawnAt;
+  trouble.page = isKept ? [explainRefusal(error), `This page is from ${time(drawnAt).slice(11, 19)}.`] : [];
+  showTrouble();
+  if (isKept) return;
+  drawnAt = error ? undefined : Date.now();
+  const content = nodes ?? errorPage(error);
+  if (!isNew) return update(main, content);
+  isNew = false;
+  main.replaceChildren(...content.map(nodeOf));
   // Keyboards and screen readers continue in the new page, or at the tab that led there.
   ([...main.querySelectorAll('a')].find(one => one.closest('nav') && one.textContent === tab) ?? main).focus({ preventScroll: true });
   if (!tab) scrollTo(0, 0);
@@ -90,12 +110,11 @@ function showNew() {
   return show();
 }
 
-// Schemas and rights seldom change, and can be another server's, so they are loaded again only after a failure.
 async function repeat() {
   const start = performance.now();
   if (!document.hidden) {
     await watch();
-    if (hasFailed || !['schemas', 'security'].includes(place().path[0])) await show();
+    if (!isDrawing) await show();
   }
   setTimeout(repeat, Math.max(PERIOD, PAUSE_FACTOR * Math.min(performance.now() - start, PERIOD)));
 }
@@ -103,6 +122,11 @@ async function repeat() {
 addEventListener('hashchange', () => {
   document.querySelector('dialog')?.close();
   showNew();
+});
+// A browser does nothing for a link to the current address.
+addEventListener('click', event => {
+  const href = event.target instanceof Element && event.target.closest('a')?.getAttribute('href');
+  if (href === location.hash && !event.ctrlKey && !event.metaKey && !event.shiftKey) dispatchEvent(new HashChangeEvent('hashchange', { oldURL: location.href }));
 });
 addEventListener('redraw', show);
 addEventListener('keydown', event => {

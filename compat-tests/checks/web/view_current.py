@@ -1,0 +1,302 @@
+"""Keeps the web UI's pages open in Chromium while clients change the cluster, and while the broker or a registry fails.
+
+Each page must follow the broker without a reload, and say nothing that has stopped being true."""
+
+import argparse
+import base64
+import json
+import tempfile
+import urllib.request
+from contextlib import closing
+from pathlib import Path
+
+from checks.web import view_overview
+from checks.web.view_admin import ADMIN, external_registry, log_in, own_broker, schema, secured_broker
+from checks.web.view_overview import Visit
+from rig import live_groups, software, wire
+from rig.broker import free_ports
+from rig.browser import ENTER, ESCAPE, Browser, Page, wait
+from rig.seeds import serving, tool
+from rig.steps import refute, require, run_steps, select_steps
+from rig.terminal import local_broker
+from rig.values import same
+from rig.view_records import post
+
+VALUES = ".records .value"
+HINTS = "[aria-label=Hints] b"
+options = view_overview.options
+
+
+def a_short_list_of_records_follows_its_topic(visit: Visit) -> None:
+    visit.broker.run("topics create short --partitions 1")
+    visit.go("topics/short", "No records")
+    visit.broker.run("produce short", "a\nb\n")
+    visit.expect(VALUES, ["b", "a"])
+    visit.open_record(0)
+    visit.broker.run("produce short", "c\n")
+    visit.expect(VALUES, ["c", "b", "a"])
+    visit.see("3 records.", "Link to this record")
+    visit.go("topics/short?from=oldest&text=d", "No record matches")
+    visit.broker.run("produce short", "d\n")
+    visit.see("1 record, searched 4.")
+    visit.go("topics/short/record/0/4", "has no record at this offset")
+    visit.broker.run("produce short", "awaited\n")
+    visit.see("awaited")
+    refute("has no record", visit.browser.text())
+
+
+def a_long_list_of_records_says_what_it_lacks(visit: Visit) -> None:
+    visit.broker.run("topics create long --partitions 1")
+    visit.broker.run("produce long", "old\n" * 60)
+    visit.go("topics/long", "50 records")
+    for value, label in ("new", "Read again"), ("newer", "Records"):
+        visit.broker.run("produce long", f"{value}\n")
+        visit.see("1 offset was added since this list was read.")
+        visit.use(label)
+        wait(f"the record {value}", lambda value=value: visit.texts(VALUES)[:1] == [value])
+        refute("was added", visit.browser.text())
+
+
+def schemas_and_security_follow_other_clients(visit: Visit) -> None:
+    visit.go("schemas?filter=late", "No subjects match")
+    post(visit.address, "register-schema", name="late-value", schema=json.dumps({"schema": schema("a")}))
+    visit.use("late-value")
+    visit.see("Versions 1")
+    post(visit.address, "register-schema", name="late-value", schema=json.dumps({"schema": schema("a", "b")}))
+    visit.see("Versions 2")
+    visit.go("security/quotas", "No quotas.")
+    visit.broker.run(f"configs --alter --entity-type clients --entity-name free --add-config producer_byte_rate={2**63 - 1}")
+    visit.see("Client id free producer_byte_rate unlimited")
+
+
+def a_live_tail_keeps_its_records_for_a_filter(visit: Visit) -> None:
+    visit.broker.run("topics create tailed --partitions 1")
+    visit.broker.run("produce tailed", "red before\n")
+    visit.go("topics/tailed?from=end", "Waiting for new records")
+    visit.broker.run("produce tailed", "red\nblue\nred too\n")
+    visit.expect(VALUES, ["red too", "blue", "red"])
+    visit.fill(text="red")
+    visit.expect(VALUES, ["red too", "red"])
+    visit.use("Export")
+    visit.see("2 records will be exported")
+    visit.browser.press(ESCAPE)
+    visit.fill(text="")
+    visit.expect(VALUES, ["red too", "blue", "red"])
+
+
+def see_a_held_request(page: Page, binary: Path, control: str, address: str) -> None:
+    rule = json.dumps({"api": "ApiVersions", "effect": "hold", "client_id": "held"}).encode()
+    urllib.request.urlopen(urllib.request.Request(f"{control}/faults/rules", rule, {"Content-Type": "application/json"}), timeout=60).close()
+    with closing(wire.Connection(address)) as connection:
+        connection.send(wire.frame(wire.API_VERSIONS, 2, b"", client="held"))
+        page.go("faults?filter=+HELD+", "ApiVersions v2 waiting rule 1")
+        tool(binary, "faults", "--url", control, "clear-rules")
+        page.see("ApiVersions v2 ok rule 1")
+        refute("waiting", page.browser.text())
+
+
+def faults_list_a_held_request(visit: Visit) -> None:
+    with own_broker(visit, "ottla.faults.enable=true") as (page, broker):
+        see_a_held_request(page, broker.binary, page.address, broker.address)
+
+
+def faults_list_a_request_that_another_node_holds(visit: Visit) -> None:
+    binary = software.ottla()
+    with tempfile.TemporaryDirectory() as directory, serving([binary, "cluster", "--temporary"], Path(directory, "log")) as ready:
+        first, second, _ = ready["nodes"]
+        see_a_held_request(Page(visit.browser, f"http://{first['http']}"), binary, f"http://{ready['control']}", second["address"])
+        visit.browser.open("about:blank")
+
+
+def faults_say_which_requests_were_dropped(visit: Visit) -> None:
+    with own_broker(visit, "ottla.faults.enable=true") as (page, broker):
+        tool(broker.binary, "faults", "--url", page.address, "delay", "ApiVersions", "1", "--client-id", "slowed")
+        with closing(wire.Connection(broker.address)) as connection:
+            for client in ["slowed"] + ["other"] * 10_000:
+                connection.call(wire.frame(wire.API_VERSIONS, 2, b"", client=client))
+        page.go("faults", "1 request is no longer listed", "the latest 200 of 10,000 requests")
+        same(page.texts("td a"), [])
+
+
+def the_hint_to_skip_a_record_ends_with_the_skip(visit: Visit) -> None:
+    visit.broker.run("topics create poison --partitions 1")
+    visit.broker.run("produce poison", "good\nbad\ngood\n")
+    visit.broker.run("groups reset-offsets crashing --create --topic poison --to-offset 1 --execute")
+    for _ in range(3):
+        visit.broker.run("console-consumer --topic poison --group crashing --max-messages 1 --command-property enable.auto.commit=false")
+    visit.go("groups/crashing", "To skip it")
+    visit.act("Reset offsets", to="offset", offset="2")
+    visit.see("Lag 1 Type")
+    wait("that the hint has gone", lambda: "To skip it" not in visit.browser.text())
+
+
+def a_topic_shows_its_refused_requests(visit: Visit) -> None:
+    visit.broker.run("topics create small --partitions 1 --config max.message.bytes=1000")
+    visit.go("topics/small", "No records")
+    for _ in range(2):
+        visit.broker.run("console-producer --topic small", "x" * 2000)
+    visit.see("MESSAGE_TOO_LARGE", "Raise that", "2 times")
+    visit.expect(HINTS, ["Hint:", "Refused:"])
+    visit.broker.run("topics alter small --config max.message.bytes=5000")
+    visit.expect(HINTS, ["Refused:"])
+
+
+def a_lost_response_causes_no_duplicate(visit: Visit) -> None:
+    visit.broker.run("topics create once --partitions 1")
+    visit.go("topics/once", "No records")
+    lose = "(path, options) => real(path, options).then(response => path === 'api/produce' ? Promise.reject(new TypeError()) : response)"
+    visit.browser.run(f"void (window.real = fetch.bind(window), window.fetch = {lose})")
+    visit.use("Produce")
+    visit.fill(value="v")
+    visit.confirm()
+    visit.see("the write may have happened", "1 record.")
+    visit.browser.run("void (window.fetch = real)")
+    visit.confirm()
+    visit.tab_to("dialog [type=checkbox]")
+    same(visit.broker.run("consume once -e").stdout, "v\n")
+    visit.browser.press(" ")
+    visit.confirm()
+    visit.see("Wrote 1 record.", "2 records.")
+
+
+def a_preview_refuses_records_without_a_key_for_a_compacted_topic(visit: Visit) -> None:
+    visit.broker.run("topics create table --config cleanup.policy=compact")
+    visit.broker.run("produce keyless", "v\n")
+    visit.go("topics/keyless", "1 record")
+    visit.use("Resend all")
+    visit.fill(name="table")
+    visit.see("the record has no key, and table is compacted")
+    visit.expect("dialog .primary:disabled", ["Send"])
+
+
+def failed_logins_of_others_do_not_end_a_login(visit: Visit) -> None:
+    with secured_broker(visit) as page:
+        log_in(page, "topics")
+        page.see("No topics yet")
+        wait("the limit", lambda: post(page.address, "records", "admin:wrong")[0] == 429)
+        page.see("You are still logged in", "This page is from", "No topics yet", "User:admin")
+        wait("the end of the limit", lambda: post(page.address, "create-topic", ADMIN, name="later")[0] == 200, patience=90)
+        page.see("later")
+        page.expect("#trouble", [""])
+
+
+def a_key_is_deleted_in_every_partition(visit: Visit) -> None:
+    visit.broker.run("topics create users --partitions 2 --config cleanup.policy=compact")
+    key = {"base64": base64.b64encode(b"\xff\xfe binary").decode()}
+    visit.broker.run("produce users --json", "".join(json.dumps({"key": key, "value": "v", "partition": number}) + "\n" for number in range(2)))
+    visit.go("topics/users", "2 records")
+    visit.open_record()
+    visit.act("Delete this key", "Compaction will later remove")
+    visit.see("Wrote the tombstone.", "4 records")
+    records = [json.loads(line) for line in visit.broker.run("consume users -e --json").stdout.splitlines()]
+    same(sorted((one["partition"], one["key"]) for one in records if one["value"] is None), [(0, key), (1, key)])
+    visit.broker.run("produce log --key k", "v\n")
+    visit.go("topics/log", "1 record")
+    visit.open_record()
+    visit.use("Delete this key")
+    visit.see("The topic is not compacted")
+
+
+def searches_ignore_case_and_outer_blanks(visit: Visit) -> None:
+    visit.broker.run("produce pasted --key k", "needle\n")
+    visit.broker.run("groups reset-offsets pasted-readers --create --topic pasted --to-earliest --execute")
+    for path, text in [("topics?filter=+PASTED+", "pasted 1 1 1"), ("groups?filter=+PASTED-R%09", "pasted-readers"), ("flow?filter=+PASTED+", "writes pasted"),
+                       ("topics/pasted/settings?filter=+SEGMENT.MS+", "7 days"), ("topics/pasted?text=+NEEDLE+", "1 record, searched 1"),
+                       ("topics/pasted?key=K", "No record matches"), ("topics/pasted?key=k+", "No record matches")]:
+        visit.go(path, text)
+
+
+def an_error_names_the_field_of_the_form(visit: Visit) -> None:
+    visit.go("schemas")
+    visit.use("Register schema")
+    visit.fill(name=" ", schema='"string"')
+    visit.confirm()
+    visit.see("The field “Subject” is missing.")
+    visit.broker.run("produce shifted", "v\n")
+    visit.broker.run("groups reset-offsets shifters --create --topic shifted --to-earliest --execute")
+    visit.go("groups/shifters")
+    visit.use("Reset offsets")
+    visit.fill(to="offset", offset="1.5")
+    visit.see("The field “Offset” must be a whole number")
+
+
+def a_sample_button_has_a_name(visit: Visit) -> None:
+    visit.broker.run("topics create typed")
+    post(visit.address, "register-schema", name="typed-value", schema=json.dumps({"schema": schema("a")}))
+    visit.go("topics/typed")
+    visit.use("Produce")
+    visit.tab_to(".sample button")
+    [button] = visit.browser.call("GET", "/element/active").values()
+    same(visit.browser.call("GET", f"/element/{button}/computedlabel"), "Insert a sample")
+
+
+def pages_fit_a_phone(visit: Visit) -> None:
+    # A word is broken if its letters are on several lines.
+    broken = """[...document.querySelectorAll('td div, td small')].flatMap(one => [...one.childNodes]).filter(node => node instanceof Text).flatMap(node =>
+        [...node.data.matchAll(/\\w+/g)].filter(word => {
+            const range = new Range();
+            range.setStart(node, word.index);
+            range.setEnd(node, word.index + word[0].length);
+            return range.getClientRects().length > 1;
+        }).map(word => word[0]))"""
+    is_cut = "[...document.querySelectorAll('.card:has(table)')].some(one => one.scrollWidth > one.clientWidth)"
+    with own_broker(visit, "ottla.faults.enable=true") as (page, broker):
+        post(page.address, "create-topic", name="orders", partitions="3")
+        wait("the topic", lambda: post(page.address, "produce", name="orders", value="v\n" * 1000, lines="true")[0] == 200)
+        tool(broker.binary, "faults", "--url", page.address, "fail", "InitProducerId", "COORDINATOR_NOT_AVAILABLE", "--times", "1")
+        tool(broker.binary, "produce", "orders", "--key", "k", "--tombstone", "-b", broker.address)
+        visit.browser.show_as("phone", "light")
+        try:
+            for path, text in ("faults", "rule 1"), ("topics/orders/partitions", "Topic id"), ("topics/orders", "50 records"):
+                page.go(path, text)
+                if visit.pictures:
+                    visit.browser.picture(visit.pictures / f"{path.replace('/', '-')}-phone.png")
+                page.check_layout()
+                same([path, visit.browser.run(broken), visit.browser.run(is_cut)], [path, [], False])
+            # A browser's own bars take a part of the screen.
+            bottom = visit.browser.run("document.querySelector('.records tbody').getBoundingClientRect().bottom")
+            require(bottom < 700, f"the first record ends at {bottom} pixels")
+            page.use("More")
+            page.fill(key="k")
+            page.see("1 record, searched")
+        finally:
+            visit.browser.show_as("desktop", "light")
+
+
+def pages_say_that_a_registry_fails(visit: Visit) -> None:
+    with external_registry(visit) as (page, registry):
+        page.go("schemas/far-value", "Versions 1")
+        for behavior, text in (500, "Not today"), (["GET"], "schema registry"):
+            registry.behavior = behavior
+            wait("the notice", lambda text=text: text in page.texts("#trouble")[0] and "This page is from" in page.texts("#trouble")[0])
+            page.see("Versions 1")
+            registry.behavior = 200
+            page.expect("#trouble", [""])
+        post(page.address, "create-topic", name="far")
+        record = json.dumps({"value": {"base64": base64.b64encode(b"\0\0\0\0\x01\x0e").decode()}})
+        wait("the topic", lambda: post(page.address, "produce", name="far", record=record, anyway="true")[0] == 200)
+        registry.behavior = ["GET"]
+        page.go("topics/far", "not decoded")
+        page.use("Schemas")
+        page.see("Loading…", "Back to the list")
+        registry.behavior = 500
+        page.go("topics/far", "not decoded")
+        registry.behavior = 200
+        page.tab_to(".records td button")
+        page.browser.press(ENTER)
+        page.see('"a": 7')
+
+
+STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_what_it_lacks, schemas_and_security_follow_other_clients,
+         a_live_tail_keeps_its_records_for_a_filter, faults_list_a_held_request, faults_list_a_request_that_another_node_holds,
+         faults_say_which_requests_were_dropped, the_hint_to_skip_a_record_ends_with_the_skip, a_topic_shows_its_refused_requests,
+         a_lost_response_causes_no_duplicate, a_preview_refuses_records_without_a_key_for_a_compacted_topic, failed_logins_of_others_do_not_end_a_login,
+         a_key_is_deleted_in_every_partition, searches_ignore_case_and_outer_blanks, an_error_names_the_field_of_the_form, a_sample_button_has_a_name,
+         pages_fit_a_phone, pages_say_that_a_registry_fails]
+
+
+def run(arguments: argparse.Namespace) -> tuple[int, ...]:
+    settings = (*live_groups.SETTINGS, f"ottla.schema.registry.listener=127.0.0.1:{free_ports(1)[0]}")
+    with tempfile.TemporaryDirectory() as directory, local_broker(software.ottla(), *settings) as broker, closing(Browser(directory)) as browser:
+        browser.show_as("desktop", "light")
+        return run_steps(select_steps(STEPS, arguments.step), Visit(browser, broker, arguments.pictures))
