@@ -85,6 +85,7 @@ const FILES: &[(&str, &str)] = &files!(
     "groups.js",
     "login.js",
     "produce.js",
+    "record-list.js",
     "records.js",
     "resend.js",
     "schema-files.js",
