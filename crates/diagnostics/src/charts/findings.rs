@@ -134,8 +134,7 @@ mod tests {
 
     #[test]
     fn the_latest_of_a_subject_stands_for_all() {
-        let remark = |time_ms, client: &str, text: &str, is_refusal| Remark {
-            kind: is_refusal.then(|| "ERROR".into()).unwrap_or_default(),
+        let remark = |time_ms, client: &str, text: &str, is_refusal: bool| Remark {
             client_id: Some(client.into()),
             text: text.into(),
             count: 2,

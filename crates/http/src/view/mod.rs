@@ -14,6 +14,7 @@ mod brokers;
 mod changes;
 mod export;
 mod faults;
+mod form;
 mod groups;
 mod history;
 mod list;
@@ -50,10 +51,10 @@ use ottla_protocol::ErrorCode;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_system::sys::tasks;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
+use self::form::parsed;
 use super::access::{self, User};
 use super::local::LocalConnections;
 use super::login::{Logins, Peer};
@@ -339,26 +340,6 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "quotas" => json(&quotas::list(&mut source.client, &parsed(query)?)?),
         _ => Err(Refusal::not_found("There is no such data.")),
     }
-}
-
-/// An error begins with "The field" and its name, which the page replaces with the field's label.
-fn parsed<T: DeserializeOwned>(query: &str) -> Result<T, Refusal> {
-    let fields = serde_urlencoded::Deserializer::new(form_urlencoded::parse(query.as_bytes()));
-    serde_path_to_error::deserialize(fields).map_err(|error| {
-        let (field, cause) = (error.path(), error.inner().to_string());
-        if let Some(name) = cause.strip_prefix("missing field ") {
-            return Refusal::missing(name.trim_matches('`'));
-        }
-        let reason = match &*cause {
-            _ if field.iter().next().is_none() => format!("Invalid query: {cause}."),
-            "invalid digit found in string" | "cannot parse integer from empty string" => {
-                format!("The field {field} must be a whole number, written in digits.")
-            }
-            _ if cause.starts_with("number too ") => format!("The field {field} is out of range."),
-            _ => format!("The field {field} is not valid: {cause}."),
-        };
-        Refusal::new(StatusCode::BAD_REQUEST, reason)
-    })
 }
 
 fn json(data: &impl Serialize) -> Result<Vec<u8>, Refusal> {
