@@ -4,6 +4,7 @@ The recipes are read from the manual, so its own commands are run."""
 
 import argparse
 import contextlib
+import base64
 import json
 import re
 import shlex
@@ -56,15 +57,23 @@ def avro_from_go_is_decoded_and_seeds_the_same_bytes(directory: Path, binary: Pa
         same(values(binary, copy, "users")[1], FROM_GO, "the record from Go")
 
 
-def the_masking_recipe_covers_decoded_and_plain_json(directory: Path, binary: Path) -> None:
-    software.need("jq")
-    with serving([binary, "--temporary", "--seed", write_folder(directory / "source", USERS)], directory / "log") as source:
+def the_masking_recipe_covers_keys_headers_and_values(directory: Path, binary: Path) -> None:
+    address = b"\xff\x10dan@corp.example"
+    others = [{"key": "zoe@corp.example", "headers": {"from": "Zoë <zoe@corp.example>"}, "value": '{"note": "to\\nzo\\u00eb@corp.example"}'},
+              {"value": "binary", "headers": {"from": {"base64": base64.b64encode(address).decode()}}}]
+    folder = USERS | {"topics.txt": USERS["topics.txt"] + "z:3\n", "records/z.jsonl": "".join(json.dumps(it) + "\n" for it in others)}
+    with serving([binary, "--temporary", "--seed", write_folder(directory / "source", folder)], directory / "log") as source:
         export(binary, source, directory / "kafka", "--all-records", "--decode")
-    tool("sh", "-ec", 'cd "$0"\n' + recipe(GUIDE, r"```sh\n([^`]*jq -c[^`]*)```"), directory)
+    script = recipe(GUIDE, r"```python\n([^`]*)```")
+    expect("left out offset", tool("sh", "-ec", 'cd "$0"; python3 -c "$1"', directory, script).stdout)
     with serving([binary, "--temporary", "--seed", directory / "kafka"], directory / "log") as copy:
-        same(values(binary, copy, "users"), ["\0\0\0\0\x01 user@example.com\0", FROM_GO.replace("zoe@corp.example", "user@example.com"), None], "the Avro records")
-        masked = [it and re.sub(r'(a\\"b|\w+)@corp\.example', "user@example.com", it) for it in PLAIN]
+        avro = ["\0\0\0\0\x01\"user4@example.com\0", FROM_GO.replace(" zoe@corp.example", '"user1@example.com'), None]
+        same(values(binary, copy, "users"), avro, "the Avro records")
+        aliases = {"zoe": "user1", "b": "user2", "c": "user3"}
+        masked = [it and re.sub(r"(\w+)@corp\.example", lambda match: f"{aliases[match[1]]}@example.com", it) for it in PLAIN]
         same(values(binary, copy, "plain"), masked, "the plain records")
+        shown = tool(binary, "consume", "z", "-b", copy["bootstrap_servers"], "--stop-at-end", "--format", "%k %h %s").stdout
+        same(shown, 'user1@example.com from=Zoë <user1@example.com> {"note": "to\\nuser5@example.com"}', "the key and the header")
 
 
 def an_export_undoes_edits_only_on_request(directory: Path, binary: Path) -> None:
@@ -127,7 +136,7 @@ def the_streams_recipe_keeps_the_tables_of_joins(directory: Path, binary: Path) 
         order(copy, 2)
 
 
-STEPS = [avro_from_go_is_decoded_and_seeds_the_same_bytes, the_masking_recipe_covers_decoded_and_plain_json, an_export_undoes_edits_only_on_request,
+STEPS = [avro_from_go_is_decoded_and_seeds_the_same_bytes, the_masking_recipe_covers_keys_headers_and_values, an_export_undoes_edits_only_on_request,
          a_broken_link_stops_a_reload_and_keeps_the_data, the_streams_recipe_keeps_the_tables_of_joins]
 
 
