@@ -7,6 +7,7 @@
 mod avro;
 mod comparison;
 mod editable;
+mod fields;
 pub mod json;
 mod json_schema;
 pub mod limits;
@@ -23,6 +24,7 @@ use std::fmt;
 
 pub use self::avro::long as avro_long;
 pub use self::editable::{EncodingDetails, Style};
+pub use self::fields::Presence;
 pub use self::json_schema::Patterns;
 pub use self::limits::Budget;
 pub use self::notation::{Doubt, DoubtKind, Encoded, Notation};
@@ -193,6 +195,15 @@ impl Schema {
             Parsed::Avro(schema) => schema.field_names(),
             Parsed::Json(schema) => schema.field_names(),
             Parsed::Protobuf(schema) => schema.field_names(),
+        }
+    }
+
+    /// Says whether the JSON of a record can have a field at a path such as `items.0.sku`.
+    pub fn presence(&self, path: &str) -> Presence {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.presence(path),
+            Parsed::Json(schema) => schema.presence(path),
+            Parsed::Protobuf(schema) => schema.presence(path),
         }
     }
 

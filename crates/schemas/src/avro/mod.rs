@@ -20,6 +20,7 @@ use indexmap::{IndexMap, IndexSet};
 
 pub use self::decode::long;
 use self::logical::Logical;
+use crate::fields::{Member, Presence, presence};
 use crate::json::{self, Object, Value};
 use crate::{Result, bail};
 
@@ -184,6 +185,23 @@ impl Schema {
     pub fn field_names(&self) -> Vec<String> {
         let Kind::Record { fields, .. } = &self.types[self.root].kind else { return Vec::new() };
         fields.keys().cloned().collect()
+    }
+
+    pub fn presence(&self, path: &str) -> Presence {
+        presence([self.root], path, &|id| match &self.types[id].kind {
+            Kind::Record { fields, .. } => {
+                fields.iter().map(|(name, field)| Member::Named(name, field.type_id)).collect()
+            }
+            Kind::Array(items) => vec![Member::Unnamed(*items)],
+            Kind::Map(_) => vec![Member::AnyName],
+            // A branch is printed under its name where its plain value would be ambiguous.
+            Kind::Union(branches) => Vec::from_iter(branches.iter().flat_map(|id| {
+                let Type { name, kind, .. } = &self.types[*id];
+                let name = if name.is_empty() { kind.word() } else { name };
+                [Member::Unnamed(*id), Member::Named(name, *id)]
+            })),
+            _ => Vec::new(),
+        })
     }
 
     /// Older versions of Avro checked neither names nor defaults this strictly.

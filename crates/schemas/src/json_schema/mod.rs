@@ -19,6 +19,7 @@ use std::cmp::Ordering;
 use indexmap::{IndexMap, IndexSet};
 
 pub use self::patterns::Patterns;
+use crate::fields::{Member, Presence, presence};
 use crate::json::{self, Decimal, Value};
 use crate::limits::check_record_size;
 use crate::{Budget, Policy, Reference, Result, bail};
@@ -224,6 +225,34 @@ impl Schema {
     pub fn field_names(&self) -> Vec<String> {
         let properties = self.value.get("properties").and_then(Value::as_object);
         properties.into_iter().flat_map(|it| it.keys().cloned()).collect()
+    }
+
+    /// An object that lists properties is taken to have no others, unless it describes them too.
+    pub fn presence(&self, path: &str) -> Presence {
+        let Ok(nodes) = self.nodes() else { return Presence::Possible };
+        presence([ROOT], path, &|id| match &nodes[id].shape {
+            Shape::Object(object) => {
+                let named = object.properties.iter().map(|(name, id)| Member::Named(name, *id));
+                let is_open = match object.rest {
+                    Some(rest) => !matches!(nodes[rest].shape, Shape::False),
+                    None => object.properties.is_empty(),
+                };
+                let others = (is_open || !object.patterns.is_empty()).then_some(Member::AnyName);
+                let dependent = object.dependent_schemas.values().copied().map(Member::Unnamed);
+                named.chain(others).chain(dependent).collect()
+            }
+            Shape::Array(array) => {
+                let rest = array.rest.map_or(Member::AnyName, Member::Unnamed);
+                array.tuple.iter().copied().map(Member::Unnamed).chain([rest]).collect()
+            }
+            Shape::Combined(_, parts) => parts.iter().copied().map(Member::Unnamed).collect(),
+            Shape::Conditional { then, otherwise, .. } => {
+                then.iter().chain(otherwise).copied().map(Member::Unnamed).collect()
+            }
+            Shape::Ref(target) => vec![Member::Unnamed(*target)],
+            Shape::Empty | Shape::True | Shape::Not(_) => vec![Member::AnyName],
+            _ => Vec::new(),
+        })
     }
 
     pub fn incompatibilities(

@@ -28,7 +28,8 @@ use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use indexmap::IndexSet;
 
-use self::types::{TypeId, Types};
+use self::types::{Kind, TypeId, Types};
+use crate::fields::{Member, Presence, presence};
 use crate::limits::{MAX_SCHEMA_BYTES, check};
 use crate::{Budget, Notation, Reference, Result, SchemaError, bail};
 
@@ -102,6 +103,35 @@ impl Schema {
     pub fn field_names(&self) -> Vec<String> {
         let fields = self.file.definitions.messages.iter().flat_map(|message| &message.fields);
         fields.map(|field| field.name.clone()).collect()
+    }
+
+    /// A record can also be of a message that is a part of another one, so its fields are possible.
+    pub fn presence(&self, path: &str) -> Presence {
+        let members = |id: Option<TypeId>| {
+            let Some(message) = id.map(|id| self.types.get(id)) else { return Vec::new() };
+            // Most well-known types have a JSON form of their own.
+            if message.is_map_entry || message.name.starts_with("google.protobuf.") {
+                return vec![Member::AnyName];
+            }
+            let mut members = Vec::new();
+            for field in message.fields.values() {
+                let inner = match field.kind {
+                    Kind::Message(id) | Kind::Group(id) => Some(id),
+                    _ => None,
+                };
+                for name in [&field.name, &field.json_name] {
+                    members.push(Member::Named(name, inner));
+                }
+            }
+            members
+        };
+        // A list has the fields of its items, and here no type of its own that an index could leave.
+        let names = path.split('.').filter(|name| name.parse::<usize>().is_err());
+        let path = Vec::from_iter(names).join(".");
+        let roots = self.root_messages().into_iter().map(|name| self.types.find(&name));
+        let own = self.types.all().filter(|it| it.is_own && !it.is_map_entry);
+        let parts = presence(own.map(|it| self.types.find(&it.name)), &path, &members);
+        presence(roots, &path, &members).max(parts.min(Presence::Possible))
     }
 
     pub fn incompatibilities(&self, writer: &Self, budget: &mut Budget) -> Result<Vec<String>> {
