@@ -38,11 +38,31 @@ pub fn is_for_kafka(command: &Entry, arguments: &[OsString]) -> bool {
     if first == "-h" || first == "--help" || is_verb(command, first) {
         return false;
     }
-    // Kafka's tools skip a word before their action. Without an action, the word is a mistyped verb.
-    first.to_string_lossy().starts_with('-') || has_action(&as_kafka(command, arguments))
+    // Kafka's tools skip a word before their action. Without an action, the word is meant as a verb.
+    let next = after_connection_options(command, arguments).first();
+    next.is_none_or(|it| it.to_string_lossy().starts_with('-'))
+        || has_action(&as_kafka(command, arguments))
 }
 
-/// Returns advice for a line that Kafka's tool refuses because its verb comes after an option.
+/// Skips the options that all verbs share, with their values.
+fn after_connection_options<'a>(command: &Entry, mut rest: &'a [OsString]) -> &'a [OsString] {
+    let options = command.options();
+    while let Some(text) = rest.first().map(|it| it.to_string_lossy()) {
+        let attached = |arg: &clap::Arg| match text.strip_prefix("--") {
+            Some(long) => long
+                .strip_prefix(arg.get_long()?)
+                .filter(|value| value.is_empty() || value.starts_with('=')),
+            None => text.strip_prefix('-')?.strip_prefix(arg.get_short()?),
+        };
+        let found = options.get_arguments().find_map(|arg| Some((arg, attached(arg)?)));
+        let Some((arg, value)) = found else { break };
+        let count = if value.is_empty() && arg.get_action().takes_values() { 2 } else { 1 };
+        rest = rest.get(count..).unwrap_or_default();
+    }
+    rest
+}
+
+/// Returns advice for a line that Kafka's tool refuses because its verb comes after an option of that verb.
 pub fn misplaced_verb(command: &Entry, arguments: &[OsString]) -> Option<String> {
     let line = as_kafka(command, arguments);
     let verb = line.words.iter().find(|word| is_verb(command, word))?.to_string_lossy();
@@ -85,7 +105,10 @@ mod tests {
             ("topics -desc -h", true),
             ("topics word --desc", true),
             ("topics --version", true),
-            ("groups -b a:1 list", true),
+            ("groups -b a:1 list", false),
+            ("topics --cluster=list -X a=b -ba:1 lst", false),
+            ("topics --bootstrap-server a:1 word --list", true),
+            ("topics --command-config list", true),
             ("consumer-groups --validate-regex list", true),
         ] {
             let (command, arguments) = split(line);
@@ -96,7 +119,6 @@ mod tests {
     #[test]
     fn a_verb_after_an_option_gets_advice() {
         for (line, has_advice) in [
-            ("topics -b a:1 list", true),
             ("groups --members describe a", true),
             ("topics --topic list", false),
             ("topics --describe list", false),
