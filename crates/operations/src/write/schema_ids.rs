@@ -4,11 +4,20 @@ use ottla_client::producer::Producer;
 use ottla_formats::dead_letters::origins;
 use ottla_formats::key_type::KeyType;
 use ottla_formats::schemas::{NO_SCHEMA, Part, SchemaId};
+use ottla_types::SortedSet;
 
 use super::{InputRecord, Problem, Result, WritePlan};
 
-/// Binary data can look like a new schema id in each record, so only this many ids are checked.
+/// Binary data can look like a new schema id in each record, so only this many ids are remembered.
 const MAX_KNOWN_IDS: usize = 1000;
+
+/// Adds an id that has been checked. One that is forgotten to make room is checked again.
+fn remember<T: Ord>(checked: &mut SortedSet<T>, id: T) {
+    if checked.len() >= MAX_KNOWN_IDS {
+        *checked = SortedSet::new();
+    }
+    checked.insert(id);
+}
 
 impl WritePlan<'_> {
     pub(super) fn check_stored_bytes<T>(
@@ -54,14 +63,13 @@ impl WritePlan<'_> {
         let (name, subjects) = (&self.topic.name, &mut self.subjects);
         let source = self.options.source.as_ref().map(|it| it.name.as_str());
         if subjects.compared_ids.contains(&(part, id))
-            || subjects.compared_ids.len() >= MAX_KNOWN_IDS
             || source.or_else(|| input.source_topic()) == Some(name.as_str())
             || !subjects.has(name, part)
             || origins(&input.record.headers).iter().any(|it| it.topic == *name)
         {
             return Ok(());
         }
-        subjects.compared_ids.insert((part, id));
+        remember(&mut subjects.compared_ids, (part, id));
         let subject = part.subject(name);
         let Some(registry) = &subjects.registry else { return Ok(()) };
         let Ok(Some(schema)) = registry.schema(&subject, id) else { return Ok(()) };
@@ -128,9 +136,7 @@ impl WritePlan<'_> {
             return Ok(());
         }
         let known = (part, id, hash.map(str::to_owned));
-        if self.subjects.known_ids.contains(&known)
-            || self.subjects.known_ids.len() >= MAX_KNOWN_IDS
-        {
+        if self.subjects.known_ids.contains(&known) {
             return Ok(());
         }
         // Many kinds of files begin with a zero.
@@ -155,7 +161,7 @@ impl WritePlan<'_> {
                 )
             })?;
         }
-        self.subjects.known_ids.insert(known);
+        remember(&mut self.subjects.known_ids, known);
         Ok(())
     }
 }
