@@ -28,8 +28,14 @@ type TopicHeader struct{ Key, Value string }
 // It takes the Match options, [WaitCount], [WaitTimeout], [WaitInThisTest] and [WaitAfter].
 func (b *Broker) Records(t testing.TB, topic string, options ...WaitOption) []TopicRecord {
 	t.Helper()
-	var response struct{ Records []TopicRecord }
+	var response struct {
+		Records []TopicRecord
+		Notes   []string
+	}
 	b.waitFor(t, "matches", url.Values{"topic": {topic}}, options, &response)
+	for _, note := range response.Notes {
+		t.Log("ottla: " + note)
+	}
 	return response.Records
 }
 

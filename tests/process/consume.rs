@@ -203,3 +203,56 @@ fn plain_json_and_unknown_fields_do_not_pass_for_valid_records() {
     let line = format!("consume avro -e --schema-registry http://{}", registry.tools.0.address);
     registry.run(&line, "").fails(1, "cannot say whether");
 }
+
+#[test]
+fn the_latest_values_omit_deleted_keys_and_are_filtered_and_counted_afterwards() {
+    let tools = Tools::with_topic();
+    let records = r#"{"key":"moved","value":{"n":1},"partition":2,"timestamp":1700000000001}
+{"key":"moved","value":{"n":2},"partition":0,"timestamp":1700000000002,"headers":{"h":"x"}}
+{"key":"changed","value":{"n":1},"partition":1,"timestamp":1700000000009}
+{"key":"changed","value":{"n":3},"partition":1,"timestamp":1700000000001}
+{"key":"deleted","value":{"n":1},"partition":1,"timestamp":1700000000003}
+{"key":"deleted","value":null,"partition":2,"timestamp":1700000000004}
+{"key":"empty","value":"","partition":1,"timestamp":1700000000005}
+{"value":{"n":1},"partition":1,"timestamp":1700000000006}"#;
+    tools.run("produce t --json --allow old-timestamps,split-keys", records).ok();
+    let all = tools.run("consume t --latest-per-key -f %k=%s%h,", "");
+    assert_eq!(all.err, "Left out 1 record without a key.\n");
+    assert_eq!(all.ok(), r#"moved={"n":2}h=x,changed={"n":3},empty=,"#);
+    for (options, expected) in [
+        ("--latest-per-key --where n=1", ""),
+        ("--latest-per-key --where n>1 -n 1 -f %k", "moved"),
+        ("--latest-per-key --key changed -f %o", "1"),
+        ("--latest-per-key --sort time -n 1 -f %k", "changed"),
+        ("--latest-per-key --until 1700000000004 --key deleted", "{\"n\":1}\n"),
+        ("--latest-per-key --count", "3\n"),
+        ("--count", "8\n"),
+        ("--count --where n=1", "4\n"),
+        ("--count --where error=timeout", "0\n"),
+    ] {
+        assert_eq!(tools.out(&format!("consume t {options}")), expected, "{options}");
+    }
+    for option in ["--count", "--latest-per-key"] {
+        tools.run(&format!("consume t -g g {option}"), "").fails(2, "are not printed");
+    }
+}
+
+#[test]
+fn the_spellings_of_other_tools_get_an_error_that_names_ours() {
+    for (line, ours) in [
+        ("consume t -c 5", "--max-records"),
+        ("consume t --max-messages=5", "--max-records"),
+        ("consume t -o -2", "--last 2"),
+        ("consume t -o :end", "--stop-at-end"),
+        ("consume t -o s@1700000000000", "--since"),
+        ("consume t -eJ", "--json"),
+        ("consume t -Z", "--json"),
+        ("consume t -f %k:%v", "%s for the value"),
+        ("consume t -f json", "--json"),
+        ("produce t -Z", "--tombstone"),
+        ("copy t u -c 5", "--max-records"),
+        ("topics list --brokers a:1", "--bootstrap-server"),
+    ] {
+        finish(&mut crate::tools::ottla(line), "").fails(2, ours);
+    }
+}

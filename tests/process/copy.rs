@@ -134,6 +134,7 @@ fn it_takes_the_ranges_and_filters_of_consume() {
     registry.run("produce t --raw value -k k -H tries=3", "poison\n").ok();
     for (options, expected) in [
         ("--where name=Zoë", 2),
+        ("--where name=Bo", 0),
         ("--search ADA", 1),
         ("--key k", 1),
         ("--header tries>2", 1),
@@ -149,6 +150,12 @@ fn it_takes_the_ranges_and_filters_of_consume() {
         );
     }
     registry.run("copy t u --where nmae=Ada", "").fails(1, "Nothing was copied");
+    registry.run("produce plain", ZOE).ok();
+    assert_eq!(
+        registry.json("copy plain u --dry-run --where error=timeout")["steps"],
+        json!(["Create the topic u with 1 partition.", "Copy 0 records from plain to u."])
+    );
+    registry.out("topics delete plain");
     registry.run("copy t t", "").fails(1, "--allow same-topic");
     assert_eq!(registry.out("topics list"), "_schemas\nt\n");
     assert_eq!(registry.out("copy t t --allow same-topic"), "Copied 4 records from t to t.\n");
@@ -216,7 +223,11 @@ fn ids_that_cannot_be_translated_are_not_copied_unnoticed() {
     pair.staging.run("produce free --json --raw value", &unknown(9)).ok();
     pair.copy("staging:taken taken").fails(1, "--raw value");
     pair.copy("staging:taken taken --raw value").ok();
-    assert!(pair.copy("staging:free free").err.contains("neither registry"));
+    pair.copy("staging:free free").fails(1, "has none of them");
+    // Among other records, it is a poison record, whose exact copy is complete.
+    pair.staging.run("produce free", "plain").ok();
+    let done = pair.copy("staging:free free");
+    assert!(done.code == Some(0) && done.err.contains("neither registry"), "{done:?}");
 
     pair.staging.run("schemas register t-value - -t avro", AVRO).ok();
     pair.staging.run("produce t -s t-value", ZOE).ok();

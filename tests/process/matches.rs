@@ -40,6 +40,7 @@ fn records_are_filtered_and_a_doubtful_result_is_refused() {
         (all().key("ali"), &[]),
         (all().header("source=shop"), &[0]),
         (all().matching("city=Lima and total<100"), &[1]),
+        (all().matching("coupon=1"), &[]),
         (all().matching("coupon and coupon=1"), &[]),
         (all().search("LIMA").partition(0), &[1]),
     ] {
@@ -77,9 +78,14 @@ fn records_are_decoded_and_never_skipped_silently() {
     for kafka in [&kafka, &without_registry] {
         let unknown_id = r#"{"key":"k","value":{"base64":"AAAAAGMCQQ=="}}"#;
         run(kafka, "produce t --json --raw value", unknown_id);
-        assert_fails(kafka, all().matching("name=Zoë"), "cannot search the value at offset");
         assert_eq!(kafka.records_blocking(all().key("k")).unwrap().len(), 1);
     }
+    assert_fails(&without_registry, all().matching("name=Zoë"), "the broker has no registry");
+    assert_eq!(kafka.records_blocking(all().matching("name=Zoë")).unwrap().len(), 1);
+    let mark = kafka.mark("t").unwrap();
+    assert_fails(&kafka, all().matching("error=x").after(&mark), "schema has no field named");
+    run(&kafka, "produce t --json --raw value", r#"{"value":{"base64":"AAAAAGMCQQ=="}}"#);
+    assert_fails(&kafka, all().matching("name=Zoë").after(&mark), "No record with a schema id");
     assert!(kafka.records_blocking(all()).unwrap()[1].decode_error.is_some());
 }
 

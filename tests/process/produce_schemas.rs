@@ -213,3 +213,37 @@ fn records_of_another_type_are_not_copied_within_one_registry() {
     registry.out("copy t newer");
     registry.out("copy t cities --raw value");
 }
+
+#[test]
+fn a_foreign_schema_id_is_refused_after_any_number_of_other_ids() {
+    let tools = Tools::start(&[]);
+    let line = |id: i32, hash: &str| {
+        let value = base64(&[&[0][..], &id.to_be_bytes(), b"binary"].concat());
+        format!("{{\"value\":{value},\"value_schema_hash\":\"{hash}\"}}\n")
+    };
+    let binary = String::from_iter((1..=1001).map(|id| line(id, "none")));
+    let done = tools.run("produce t --json", &(binary + &line(5000, "0123456789abcdef")));
+    done.fails(1, "the schema id 5000");
+}
+
+#[test]
+fn a_dry_run_checks_the_input_and_changes_nothing() {
+    let (source, target) = (Registry::start(), Registry::start());
+    source.run("schemas register t-value - -t avro", AVRO).ok();
+    let steps = "Create the topic t.\nWrite 2 records to t.\n";
+    assert_eq!(source.run("produce t --dry-run", &ZOE.repeat(2)).ok(), steps);
+    source.run("produce t --dry-run", "{}").fails(1, "name");
+    source.run("produce t --dry-run", "").ok();
+    assert_eq!(source.out("topics list"), "_schemas\n");
+
+    source.out("topics create t --config cleanup.policy=compact");
+    source.run("produce t -k a", ZOE).ok();
+    let deletion = "produce t -k a --tombstone --dry-run -X ottla.read.only=true";
+    assert_eq!(source.out(deletion), "Write 1 record to t.\n");
+    let exported = source.out("consume t -e --json");
+    assert_eq!(exported.lines().count(), 1);
+    let copy = format!("produce t --json --dry-run --schemas-from {}", source.url);
+    let line = format!("{copy} -b {} --schema-registry {}", target.tools.0.address, target.url);
+    assert!(target.run(&line, &exported).ok().starts_with("Register 1 schema.\nCreate"));
+    assert_eq!(target.json("schemas list"), json!([]));
+}

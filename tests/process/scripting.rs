@@ -33,7 +33,7 @@ fn a_search_finds_text_in_any_part_of_a_record_and_can_be_sorted_by_time() {
     registry.run("schemas register c-value - --type avro", AVRO).ok();
     registry.run("produce c -s c-value --schema-version latest", ZOE).ok();
     assert_eq!(registry.out(r#"consume c -e -d --search "name":"ZOË""#), ZOE);
-    registry.run("consume c -e --search name", "").fails(1, "Add --decode");
+    assert_eq!(registry.out("consume c -e --search name -f %o"), "0");
 }
 
 #[test]
@@ -177,4 +177,17 @@ fn blanks_are_part_of_a_key() {
     tools.run("produce t -K :", "k:1\n k :2\n").ok();
     let values = |key| finish(tools.command("consume t -e -k").arg(key), "").ok();
     assert_eq!([" k ", "k", "\"k\""].map(values), ["2\n", "1\n", "1\n"]);
+}
+
+#[test]
+fn connection_options_can_come_before_the_verb() {
+    let registry = Registry::start();
+    let address = registry.tools.0.address;
+    let run = |line: String| finish(&mut ottla(&line), "");
+    run(format!("topics --bootstrap-server={address} -X client.id=a create t")).ok();
+    assert!(run(format!("topics -b {address} list")).ok().ends_with("t\n"));
+    for command in ["groups", "consumer-groups", "share-groups", "streams-groups", "schemas"] {
+        run(format!("{command} -b {address} list")).ok();
+    }
+    run(format!("topics -b {address} lst")).fails(2, "'list'");
 }

@@ -160,6 +160,7 @@ fn reading_begins_at_an_offset_a_time_or_the_last_records() {
         ("-o 1", "bc"),
         ("--since 1h", "c"),
         ("--since 2021-01-01T00:00Z", "bc"),
+        ("--since 2021-01-01", "bc"),
         ("--since 2999-01-01T00:00Z", ""),
         ("--last 2 -n 1", "b"),
         ("--last 9", "abc"),
@@ -176,9 +177,14 @@ fn reading_begins_at_an_offset_a_time_or_the_last_records() {
     std::fs::write(&file, deletion).unwrap();
     let path = if cfg!(unix) { "/dev/stdin".as_ref() } else { file.path() };
     finish(tools.command("delete-records --offset-json-file").arg(path), deletion).ok();
-    let rest = tools.run("consume t -e -o 0", "");
-    assert_eq!((rest.code, &*rest.out), (Some(1), "c\n"));
-    assert!(rest.err.starts_with("Error: t-1 no longer has offsets 0 to 1."), "{rest:?}");
+    assert_eq!(tools.out("consume t -e -o 0"), "c\n");
+    assert_eq!(tools.json("copy t u -o 0")["records"], 1);
+    for (range, first) in [("-o 0 --until-offset 3", 0), ("-e -o 1", 1)] {
+        let rest = tools.run(&format!("consume t {range}"), "");
+        assert_eq!((rest.code, &*rest.out), (Some(1), "c\n"));
+        let error = format!("Error: t-1 no longer has offsets {first} to 1.");
+        assert!(rest.err.starts_with(&error), "{rest:?}");
+    }
 }
 
 #[test]

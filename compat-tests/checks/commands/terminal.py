@@ -47,13 +47,23 @@ def each_verb_has_a_short_help_of_its_own(binary: Path) -> None:
         expect(r"\A.+\nUsage: kafka-", done.stderr)
 
 
-def raw_records_with_a_schema_get_one_hint(binary: Path) -> None:
-    with local_broker(binary) as broker:
+def records_are_decoded_and_poison_records_marked(binary: Path) -> None:
+    (port,) = free_ports(1)
+    with local_broker(binary, f"ottla.schema.registry.listener=127.0.0.1:{port}") as broker:
+        broker.run("schemas register avro-value - --type avro", '{"type":"record","name":"P","fields":[{"name":"name","type":"string"}]}')
+        broker.run("produce avro --json --raw value", '{"value": {"base64": "AAAAAAEGQm9i"}}\n{"value": {"base64": "AAAAAGMGQm9i"}}\n{"value": "text"}\n')
+        for options in "", "--decode":
+            expect(r'\A{"name":"Bob"}\n\[not decoded\] \\x00\S+Bob\n\[not decoded\] text\n2 records could not be decoded[^\n]* offset 1 of avro-0 [^\n]*\n\Z',
+                   broker.show(f"consume avro -e {options}"))
+        for options in "--json", "--format %s":
+            refute("name|not decoded", broker.show(f"consume avro -e {options}"))
+        piped = broker.run("consume avro -n 1")
+        same([piped.stdout, piped.stderr], ["\0\0\0\0\1\6Bob\n", ""])
         broker.run("produce plain", "text")
-        broker.run("produce avro --json", '{"value": {"base64": "AAAAAAEGQm9i"}}\n' * 2)
-        expect(r"\AHint: [^\n]*--decode[^\n]*\n(\\x00\S+Bob\n){2}\Z", broker.show("consume avro -e"))
         same(broker.show("consume plain -e"), "text\n")
-        same(broker.run("consume avro -e").stderr, "")
+    with local_broker(binary) as broker:
+        broker.run("produce avro --json", '{"value": {"base64": "AAAAAAEGQm9i"}}\n')
+        expect(r"\A\[not decoded\] \\x00\S+Bob\n1 record could not be decoded[^\n]*has no schema registry", broker.show("consume avro -e"))
 
 
 def a_cluster_has_the_banner(binary: Path) -> None:
@@ -281,7 +291,7 @@ STEPS = [the_help_begins_with_daily_commands_and_lacks_none, a_banner_and_then_o
          names_cannot_control_the_terminal, the_control_address_outlives_the_first_node, a_copy_fits_its_new_topic_and_says_how,
          each_verb_has_a_short_help_of_its_own, a_cluster_has_the_banner, emptying_keeps_the_topic_and_names_what_refuses,
          a_word_acts_only_on_the_topic_that_it_names, lists_are_tables_on_a_terminal, lists_do_without_leaders_that_cannot_be_reached,
-         each_tool_has_a_description_on_a_terminal, raw_records_with_a_schema_get_one_hint]
+         each_tool_has_a_description_on_a_terminal, records_are_decoded_and_poison_records_marked]
 
 
 def options(parser: argparse.ArgumentParser) -> None:

@@ -84,7 +84,7 @@ use self::responses::{Refusal, json_result};
 use self::slots::{Slot, Slots};
 use self::view::View;
 #[cfg(feature = "view")]
-pub use self::view::matches::{TopicHeader, TopicRecord, read_matches};
+pub use self::view::matches::{Matches, TopicHeader, TopicRecord, read_matches};
 use self::worker::Worker;
 
 /// Time for a client to send its request while others wait to be accepted.

@@ -127,7 +127,7 @@ impl Fields {
                 let after = after.transpose().map_err(invalid)?;
                 Condition::Records(Records { topic, count, after })
             }
-            // GET /wait/matches topic [key] [header] [where] [search] [partition] [after] [count] [timeout_ms] [since]: Returns the `records` that pass the filters. With `count`, it first waits until so many do.
+            // GET /wait/matches topic [key] [header] [where] [search] [partition] [after] [count] [timeout_ms] [since]: Returns the `records` that pass the filters, and `notes` that explain the result. With `count`, it first waits until so many do.
             "/matches" => {
                 self.timeout_ms = None;
                 return Ok(Route::Matches(MatchQuery {
@@ -193,8 +193,7 @@ pub(super) async fn respond(
     let result = match route {
         Route::Wait(condition) => inspector.wait(&condition, timeout).await.map(|()| json!({})),
         Route::Matches(query) => {
-            let records = node.view.matches(broker, &user, &inspector, query, timeout).await?;
-            Ok(json!({ "records": records }))
+            Ok(json!(node.view.matches(broker, &user, &inspector, query, timeout).await?))
         }
         Route::Mark(Some(topic)) => {
             inspector.mark(&topic, timeout).await.map(|it| json!({ "mark": it.to_string() }))

@@ -135,7 +135,24 @@ impl fmt::Display for Change {
     }
 }
 
-/// Returns a number with its noun, such as "1 record" or "2 records".
+/// Returns a number with its noun, such as "1 record" or "1,204 records".
 pub fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+    let mut text = count.to_string();
+    for at in (1..text.len()).rev().skip(2).step_by(3) {
+        text.insert(at, ',');
+    }
+    format!("{text} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_have_groups_of_three_digits() {
+        let texts = [1, 999, 1204, 100_000, 1_000_000].map(|count| counted(count, "record"));
+        let expected =
+            ["1 record", "999 records", "1,204 records", "100,000 records", "1,000,000 records"];
+        assert_eq!(texts, expected);
+    }
 }

@@ -1,6 +1,6 @@
 //! Dates and durations in the formats of Kafka's tools. `[P]`
 
-use jiff::civil::DateTime;
+use jiff::civil::{self, DateTime};
 use jiff::tz::Offset;
 use ottla_formats::units;
 use ottla_types::{Date, Timestamp};
@@ -40,16 +40,22 @@ fn offset(zone: &str) -> Option<Offset> {
 }
 
 /// Milliseconds since 1970 of a time as people write it: `2h30m` before `now`, a date and time with
-/// its zone, or that number itself.
+/// its zone, a date for its midnight in UTC, or that number itself.
 pub fn past_millis(text: &str, now: Timestamp) -> Result<i64, String> {
     /// In 1973. A smaller number is more likely seconds, a year, or a duration without its unit.
     const MIN_MILLIS: i64 = 100_000_000_000;
-    const EXPECTED: &str = "expected a duration such as 10m or 7d, a time with its zone such as \
-        2026-01-31T12:00Z, or milliseconds (not seconds) since 1970";
+    const EXPECTED: &str = "expected a duration such as 10m or 7d, a date, a time with its zone \
+        such as 2026-01-31T12:00Z, or milliseconds (not seconds) since 1970";
     let millis = if let Ok(millis @ (0 | MIN_MILLIS..)) = text.parse() {
         millis
     } else if let Ok(time) = text.parse::<jiff::Timestamp>() {
         time.as_millisecond()
+    } else if let Ok(date) = civil::Date::strptime("%Y-%m-%d", text)
+        // A year of two digits would be in the first century.
+        && date.year() >= 1970
+        && let Ok(midnight) = Offset::UTC.to_timestamp(date.into())
+    {
+        midnight.as_millisecond()
     } else if text.starts_with(|c: char| c.is_ascii_digit() || c == 'P')
         && text.ends_with(char::is_alphabetic)
         && !text.contains('-')
@@ -151,13 +157,14 @@ mod tests {
             ("1 hour ago", 3_600_000),
             ("2026-01-31T12:00Z", 0),
             ("2026-01-31 13:00+01:00", 0),
+            ("2026-01-31", 43_200_000),
             ("1769860799999", 1),
             ("99999d", now),
         ];
         for (text, age) in cases {
             assert_eq!(past_millis(text, Timestamp(now)), Ok(now - age), "{text}");
         }
-        for text in ["10", "-1", "1769860800", "2026-01-31", "2026-01-31T12:00", "1mo", ""] {
+        for text in ["10", "-1", "1769860800", "26-01-31", "2026-01-31T12:00", "1mo", ""] {
             assert!(past_millis(text, Timestamp(now)).is_err(), "{text}");
         }
         fuzz(1000, &cases.map(|(text, _)| text.as_bytes().to_vec()), |bytes| {

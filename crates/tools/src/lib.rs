@@ -16,6 +16,7 @@ mod dates;
 pub mod enclosing_run;
 mod everyday;
 mod export;
+mod foreign_options;
 mod groups;
 mod json;
 mod json_output;

@@ -17,7 +17,9 @@ use crate::client_config::unless_secret;
 use crate::console::Escaping;
 use crate::progress::Messages;
 use crate::target::CONFIG_VARIABLE;
-use crate::{Console, Failure, Spelling, Tool, shared_options, spelling, variable};
+use crate::{
+    Console, Failure, Spelling, Tool, foreign_options, shared_options, spelling, variable,
+};
 
 /// The id of `--bootstrap-server`.
 const SERVERS: &str = "bootstrap_server";
@@ -251,6 +253,10 @@ fn run_native(
         ));
     }
     if error.kind() == ErrorKind::UnknownArgument {
+        let option = context(&error, ContextKind::InvalidArg).concat();
+        if let Some(tip) = foreign_options::tip(tool.name, &option) {
+            return Err(Failure::Usage(format!("unexpected argument '{option}'; {tip}")));
+        }
         if matches!(tool.syntax, Syntax::Verbs) {
             // clap's tip would turn the refused option of `delete a --dry-run` into a second name.
             error.remove(ContextKind::Suggested);

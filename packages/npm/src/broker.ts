@@ -137,7 +137,8 @@ export class Broker {
 
   /** The records that a consumer with read_committed would get, ordered by partition and offset, and decoded with the registry. */
   async records(topic: string, options?: RecordOptions): Promise<TopicRecord[]> {
-    const { records } = await this.#journal.wait<{ records: TopicRecord<string>[] }>("matches", { topic }, this.#withMark(topic, options));
+    const { records, notes } = await this.#journal.wait<{ records: TopicRecord<string>[]; notes: string[] }>("matches", { topic }, this.#withMark(topic, options));
+    notes.forEach((note) => process.stderr.write(`ottla: ${note}\n`));
     return records.map(withBytes);
   }
 

@@ -4,6 +4,7 @@ import base64
 import dataclasses
 import http.client
 import json
+import logging
 import re
 import ssl
 import time
@@ -288,6 +289,8 @@ class Faults:
         __tracebackhide__ = True
         response = self._wait("matches", timeout, topic=topic, key=key, header=header, where=where, search=search, partition=partition, count=count,
                               after=self._start(topic, in_this_test, after))
+        for note in response["notes"]:
+            logging.getLogger("ottla").warning(note)
         return [parse_record(fields) for fields in response["records"]]
 
     def _start(self, topic: str, in_this_test: bool, after: str | None) -> str | None:

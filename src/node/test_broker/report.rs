@@ -9,7 +9,7 @@ use ottla_diagnostics::recorder::Recorder;
 use ottla_diagnostics::report::{DEFAULT_TIMEOUT, Inspector};
 use ottla_http::Started;
 #[cfg(feature = "records")]
-use ottla_http::{TopicRecord, read_matches};
+use ottla_http::{Matches, TopicRecord, read_matches};
 use ottla_logging::RecentWarnings;
 use ottla_types::Timestamp;
 use tokio::runtime::Handle;
@@ -148,22 +148,30 @@ impl Report {
     }
 }
 
+/// Call it on the test's thread.
+#[cfg(feature = "records")]
+#[expect(clippy::print_stderr, reason = "the harness shows only this, and only if the test fails")]
+fn print_notes(Matches { records, notes }: Matches) -> Vec<TopicRecord> {
+    notes.iter().for_each(|note| eprintln!("ottla: {note}"));
+    records
+}
+
 #[cfg(feature = "records")]
 impl Report {
     pub async fn records(&self, query: RecordQuery) -> Result<Vec<TopicRecord>, WaitError> {
         let (sender, result) = oneshot::channel();
         self.read(query, Box::new(|records| drop(sender.send(records))));
-        result.await.unwrap_or_else(|_| Err(self.last_words())).map_err(WaitError)
+        result.await.unwrap_or_else(|_| Err(self.last_words())).map(print_notes).map_err(WaitError)
     }
 
     pub fn records_blocking(&self, query: RecordQuery) -> Result<Vec<TopicRecord>, WaitError> {
         let (sender, result) = mpsc::channel();
         self.read(query, Box::new(move |records| drop(sender.send(records))));
-        result.recv().unwrap_or_else(|_| Err(self.last_words())).map_err(WaitError)
+        result.recv().unwrap_or_else(|_| Err(self.last_words())).map(print_notes).map_err(WaitError)
     }
 
     /// `done` is dropped without a call if the node has ended.
-    fn read(&self, RecordQuery { query, timeout }: RecordQuery, done: Callback<Vec<TopicRecord>>) {
+    fn read(&self, RecordQuery { query, timeout }: RecordQuery, done: Callback<Matches>) {
         let Some((node, runtime)) = self.running() else { return };
         runtime.spawn(async move {
             let brokers = Broadcast::default();

@@ -16,7 +16,8 @@
 //! A text has one reading, or it is a syntax error. These forms are errors too, because people write
 //! them with another meaning in mind:
 //!
-//! - `and`, `or` or `not` as a path, or as a word of a value;
+//! - `and`, `or` or `not` as a path, and `and` or `or` as a word of a value;
+//! - `error=not null`, which is a text, but is meant as `error!=null`;
 //! - `city:Oslo`, a path with a colon and no operator;
 //! - `total>10k`, a bound that begins like a number or a time but is neither;
 //! - `paid>true`, a bound that has no order;
@@ -267,7 +268,7 @@ fn take_operand(text: &str) -> Result<(Operand, &str), String> {
         let (word, after) = take_while(rest.trim_start(), |it| {
             !it.is_whitespace() && !CHARACTERS_THAT_NEED_QUOTES.contains(it)
         });
-        if is_keyword(word) {
+        if is_keyword(word) && !word.eq_ignore_ascii_case("not") {
             return Err(format!("A value with the word “{word}” needs quotes"));
         } else if word.is_empty() {
             break;
@@ -276,6 +277,9 @@ fn take_operand(text: &str) -> Result<(Operand, &str), String> {
     }
     match text[..text.len() - rest.len()].trim_start() {
         "" => Err("A value is missing, or needs quotes. Write \"\" for an empty text".into()),
+        value if ["not null", "not true", "not false"].contains(&&*value.to_lowercase()) => {
+            Err(format!("To negate a comparison, use !=. For the text “{value}”, add quotes"))
+        }
         value => Ok((Operand::new(value.to_owned(), false), rest)),
     }
 }
@@ -300,7 +304,8 @@ mod tests {
             return Condition { path, comparison: None };
         }
         let (spelling, operator) = pick(random, &OPERATORS);
-        let words = ["Oslo", "-1.5", "New York", "order", "android", "O'Neil", "2026-01-31 12:00Z"];
+        let words =
+            ["Oslo", "-1.5", "not found", "order", "android", "O'Neil", "2026-01-31 12:00Z"];
         let word = pick(random, &words);
         let tricky = format!("Zoë{}", pick(random, &[" or b=1", " && ", ", c<2", ")", " "]));
         let (open, close) = pick(random, &QUOTES);
@@ -350,7 +355,7 @@ mod tests {
     #[test]
     fn a_malformed_condition_is_an_error_wherever_it_stands() {
         let malformed = "total>|total=|total=>100|total=<1|a===1|a=~x|a~x|a!b|!a|not x|not x=1|\
-            a=not b|=1|(a=1)|a in (1)|a is null|first name=x|city:Oslo|a=1,b=2|a=1 b=2|a=1;b|\
+            a=not null|=1|(a=1)|a in (1)|a is null|first name=x|city:Oslo|a=1,b=2|a=1 b=2|a=1;b|\
             a=/x?b=1&c=2|a=x*|a=[1]|a='x' y|a=x 'y'|a=OR|a=1 and|or a=1|a.|$..a|..a|a[|a[-1]|a.*.b|\
             a>10k|a<null|a>2026-13-01|a=War and Peace|a!=x or b|a=\"\\q\"";
         each_seed(50, |seed| {

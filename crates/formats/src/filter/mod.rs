@@ -7,11 +7,15 @@ mod condition;
 pub mod numbers;
 mod paths;
 mod search;
+mod typos;
+pub mod undecoded;
 
 use std::cell::LazyCell;
 
 use ottla_records::record::Record;
-use serde::Deserialize;
+use ottla_schemas::Schema;
+use ottla_types::SortedSet;
+use serde::{Deserialize, Serialize};
 
 use self::comparison::{Field, Fit};
 use self::condition::{Condition, Expression, MAX_CONDITIONS, take_quoted};
@@ -19,7 +23,9 @@ use self::numbers::header_number;
 pub use self::paths::fields;
 use self::paths::{Document, Path};
 use self::search::SearchText;
+use self::typos::Evidence;
 use crate::key_type::is_number;
+use crate::schemas::{Part, SchemaId};
 
 /// The maximum length of each filter, and of the web UI's columns. It is as much as a URL can have.
 pub const MAX_QUERY_BYTES: usize = 16 << 10;
@@ -44,6 +50,29 @@ pub struct Filter {
     text: SearchText,
     header: Option<Search>,
     field: Option<Search>,
+    /// For each condition of `field`, the evidence on why no record has had its field.
+    evidence: Vec<Evidence>,
+    /// The schemas that the evidence includes.
+    schema_ids: SortedSet<SchemaId>,
+    has_seen_values: bool,
+}
+
+/// A sentence about a search. It is not escaped for a terminal.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Remark {
+    /// The result is right, and this explains it.
+    Note(String),
+    /// The result may be wrong or incomplete.
+    Doubt(String),
+}
+
+/// A field that none of the searched records has.
+#[derive(Debug, Serialize)]
+pub struct Unseen {
+    /// The path as it was written.
+    pub path: String,
+    /// The sentence that says why it is likely mistyped.
+    pub typo: Option<String>,
 }
 
 /// A `Search` is an expression, with the greatest [`Fit`] that each of its conditions has had.
@@ -109,7 +138,9 @@ impl Filter {
         let advice = "Write the header as in trace, source=shop or retry>3.";
         let header = Search::new(query.header.as_deref(), advice)?;
         let text = SearchText::new(&query.text);
-        Ok(Self { query, text, header, field })
+        let evidence = field.iter().flat_map(|it| &it.paths).map(Evidence::new).collect();
+        let schema_ids = SortedSet::new();
+        Ok(Self { query, text, header, field, evidence, schema_ids, has_seen_values: false })
     }
 
     /// Returns the filter for fields as it was parsed.
@@ -117,17 +148,71 @@ impl Filter {
         Some(self.field.as_ref()?.expression.to_string())
     }
 
-    /// Returns the paths of the fields that no record has had so far.
-    pub fn unseen(&self) -> Vec<String> {
-        let conditions = self.field.iter().flat_map(|it| it.with_fit(Fit::Missing));
-        conditions.map(|it| it.path.clone()).collect()
+    /// Returns the fields that no record has had so far.
+    pub fn unseen(&self) -> Vec<Unseen> {
+        let Some(search) = &self.field else { return Vec::new() };
+        let all = search.expression.conditions().zip(&search.fits).zip(&self.evidence);
+        let missing = all.filter(|((_, fit), _)| **fit == Fit::Missing);
+        Vec::from_iter(missing.map(|((Condition { path, .. }, _), evidence)| Unseen {
+            path: path.clone(),
+            typo: evidence.typo(path).filter(|_| !self.tests_existence(path)),
+        }))
+    }
+
+    /// Returns what the user should know about the conditions that no record could answer.
+    pub fn remarks(filters: &[Self]) -> Vec<Remark> {
+        let mismatches = filters.iter().filter_map(Self::type_mismatch);
+        let mut remarks = Vec::from_iter(mismatches.map(Remark::Doubt));
+        for Unseen { path, typo } in filters.iter().flat_map(Self::unseen) {
+            let remark = match typo {
+                Some(text) if !filters.iter().any(|it| it.tests_existence(&path)) => {
+                    Remark::Doubt(text)
+                }
+                _ if filters.iter().any(|it| it.has_seen_values) => {
+                    Remark::Note(typos::unseen(&path))
+                }
+                _ => continue,
+            };
+            if !remarks.contains(&remark) {
+                remarks.push(remark);
+            }
+        }
+        remarks
     }
 
     /// Returns true if a condition only asks whether the field exists, so that the user knows it to be
     /// optional.
-    pub fn tests_existence(&self, path: &str) -> bool {
+    fn tests_existence(&self, path: &str) -> bool {
         let mut conditions = self.field.iter().flat_map(|it| it.expression.conditions());
         conditions.any(|it| it.path == path && it.comparison.is_none())
+    }
+
+    /// Learns which fields the values can have. A schema that has an id is looked at only once.
+    pub fn add_schema(&mut self, id: Option<SchemaId>, schema: &Schema) {
+        if self.seeks_fields() && id.is_none_or(|id| self.schema_ids.insert(id)) {
+            self.missing_evidence().for_each(|it| it.add_schema(schema));
+        }
+    }
+
+    /// Returns true if the topic's subject could tell whether a field that no record has is mistyped.
+    pub fn needs_subject(&mut self) -> bool {
+        self.missing_evidence().any(|it| it.depends_on_schemas())
+    }
+
+    fn missing_evidence(&mut self) -> impl Iterator<Item = &mut Evidence> {
+        let all = self.field.iter().flat_map(|it| &it.fits).zip(&mut self.evidence);
+        all.filter(|(fit, _)| **fit == Fit::Missing).map(|(_, evidence)| evidence)
+    }
+
+    /// Returns true if the filter looks at this part of a record.
+    pub fn reads(&self, part: Part) -> bool {
+        !self.text.is_empty()
+            || if part == Part::Key { self.query.key.is_some() } else { self.field.is_some() }
+    }
+
+    /// Returns true if the filter can match this part if it is a binary number, which has no fields.
+    pub fn takes_numbers(&self, part: Part) -> bool {
+        part == Part::Key || self.field.is_none()
     }
 
     /// Returns a sentence about the first condition that does not fit the type of its field or header.
@@ -193,7 +278,12 @@ impl Filter {
         document: &dyn Fn() -> &'d Document<'d>,
     ) -> bool {
         // A field counts as seen even if the record fails another filter.
-        let has_sought_fields = self.seeks_fields().then(|| self.has_fields(document));
+        let has_sought_fields = self.seeks_fields().then(|| {
+            let has_fields = self.has_fields(document);
+            self.has_seen_values |= record.value.is_some();
+            self.missing_evidence().for_each(|it| it.add_record(document(), decoded[1].is_some()));
+            has_fields
+        });
         self.has_key(record, decoded[0])
             && self.has_headers(record)
             && (self.text.is_empty() || self.has_text(record, decoded))
@@ -210,7 +300,8 @@ impl Filter {
             || numbers.any(|(_, number)| self.text.is_in(number.as_bytes()))
     }
 
-    fn seeks_fields(&self) -> bool {
+    /// Returns true while a condition has a field that no record has had.
+    pub fn seeks_fields(&self) -> bool {
         self.field.as_ref().is_some_and(|it| it.fits.contains(&Fit::Missing))
     }
 
@@ -297,7 +388,7 @@ mod tests {
             let (_, filter) = searched(condition, &values).unwrap();
             assert_eq!(filter.type_mismatch().is_some(), is_named, "{condition} in {values:?}");
         }
-        assert_eq!(searched("a=x or b=1", &[text]).unwrap().1.unseen(), ["b"]);
+        assert_eq!(searched("a=x or b=1", &[text]).unwrap().1.unseen()[0].path, "b");
     }
 
     #[test]

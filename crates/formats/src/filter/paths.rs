@@ -24,6 +24,11 @@ impl Path {
     pub fn as_written(&self) -> &str {
         &self.0[0]
     }
+
+    /// Returns the path with only dots between its names.
+    pub fn plain(&self) -> &str {
+        &self.0[self.0.len() - 1]
+    }
 }
 
 /// A `Document` is a value that has been scanned once, for any number of paths.
@@ -47,6 +52,36 @@ impl<'j> Document<'j> {
             json if !self.span(index).has_escapes => visit(Field::Text(&json[1..json.len() - 1])),
             json => visit(unescaped(json).as_deref().map_or(Field::Json(json), Field::Text)),
         });
+    }
+
+    /// Returns true if the value is a JSON object or array.
+    pub fn is_container(&self) -> bool {
+        !self.spans.is_empty() && self.text(0).starts_with(['{', '['])
+    }
+
+    /// Passes the names that lead to each field to `visit`, as they are written.
+    pub fn each_path(&self, visit: &mut dyn FnMut(&[&str])) {
+        if !self.spans.is_empty() {
+            self.walk(0, &mut Vec::new(), visit);
+        }
+    }
+
+    fn walk(&self, index: usize, names: &mut Vec<&'j str>, visit: &mut dyn FnMut(&[&str])) {
+        let (mut part, end) = (index + 1, self.next(index));
+        let is_object = self.json.as_bytes()[self.span(index).start as usize] == b'{';
+        while part < end {
+            if is_object {
+                let key = self.text(part);
+                names.push(&key[1..key.len() - 1]);
+                visit(names);
+                part += 1;
+            }
+            self.walk(part, names, visit);
+            if is_object {
+                names.pop();
+            }
+            part = self.next(part);
+        }
     }
 
     fn each_index(&self, path: &Path, visit: &mut dyn FnMut(usize)) {

@@ -44,6 +44,14 @@ pub struct Decoded {
     pub type_name: Option<String>,
 }
 
+impl Decoded {
+    /// Returns true if the schema is missing for another reason than that the registry has no such id.
+    pub fn lacks_schema(&self) -> bool {
+        self.schema.is_none()
+            && !matches!(self.json, Err(RegistryError::Refused { status: 404, .. }))
+    }
+}
+
 #[derive(Clone)]
 struct FailedLookup {
     error: RegistryError,
@@ -91,9 +99,18 @@ impl<'t> Decoder<'t> {
         Self { notation, ..self }
     }
 
-    /// Makes it an error if a Protobuf record has a field that its schema lacks.
-    pub fn reject_unknown_fields(&mut self) {
-        self.rejects_unknown_fields = true;
+    /// Says whether it is an error if a Protobuf record has a field that its schema lacks.
+    pub fn reject_unknown_fields(&mut self, rejects: bool) {
+        self.rejects_unknown_fields = rejects;
+    }
+
+    /// Returns the latest version of the subject `TOPIC-value`, if the registry shows one.
+    pub fn latest_value_schema(&self) -> Option<Schema> {
+        if self.outage.is_some() {
+            return None;
+        }
+        let latest = self.registry.version(&self.subject(Part::Value), None).ok()?;
+        Some(self.registry.load(&latest).ok()?.0)
     }
 
     /// Returns true if the registry confirms that it has the subject `TOPIC-key` or `TOPIC-value`. Only an

@@ -16,7 +16,8 @@ pub struct SchemaFile {
     pub notes: Vec<String>,
     /// This is set if another file could have been taken for an import, and differs.
     pub ambiguity: Option<String>,
-    pub(super) schema: Schema,
+    /// The schema with all that it refers to.
+    pub schema: Schema,
     /// The message's indexes, which [`Schema`] has in front of a record, and plain Protobuf lacks.
     pub(super) indexes: Vec<u8>,
     /// Only then can a record's own indexes be taken for another message of the same file.

@@ -27,7 +27,7 @@ pub mod wire;
 pub use self::by_id::{SchemasById, UNLISTED_SUBJECT_PREFIX};
 pub use self::client::{RegistryClient, RegistryError, SchemaVersion};
 pub use self::copier::Copier;
-pub use self::decoder::{Decoded, Decoder};
+pub use self::decoder::{Decoded, Decoder, WriterSchema};
 pub use self::encoder::Encoder;
 pub(crate) use self::encoder::OUTERMOST;
 pub use self::encoding::{TypeEncoders, is_encodable};

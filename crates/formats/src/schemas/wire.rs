@@ -46,9 +46,14 @@ impl Part {
 
     /// [`split`] for this part of a record that was read from a topic.
     pub fn split_stored<'r>(self, record: &Record<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
-        let bytes = if self == Self::Key { record.key } else { record.value };
+        let bytes = self.of_stored(record)?;
         let header = record.headers.iter().filter(|(name, _)| *name == self.header()).last();
-        split(bytes?, header.and_then(|(_, value)| value))
+        split(bytes, header.and_then(|(_, value)| value))
+    }
+
+    /// Returns this part of a record that was read from a topic.
+    pub fn of_stored<'r>(self, record: &Record<'r>) -> Option<&'r [u8]> {
+        if self == Self::Key { record.key } else { record.value }
     }
 
     pub fn of<'r>(self, record: &NewRecord<'r>) -> Option<&'r [u8]> {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use ottla_client::ClientError;
 use ottla_client::consumer::{FetchSettings, RangeReader, Reset};
 use ottla_client::fetch::Fetched;
-use ottla_formats::filter::{Filter, FilterQuery};
+use ottla_formats::filter::{Filter, FilterQuery, Unseen};
 use ottla_formats::schemas::Decoder;
 use ottla_protocol::ErrorCode;
 use ottla_records::batch::{BatchView, batches};
@@ -98,7 +98,7 @@ pub struct Page {
     condition: Option<String>,
     /// Its fields that none of the searched records has.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    unseen: Vec<String>,
+    unseen: Vec<Unseen>,
     /// Why a condition does not fit the type of its field or header.
     #[serde(skip_serializing_if = "Option::is_none")]
     mismatch: Option<String>,
@@ -151,6 +151,7 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
     let next = format!("{next}@{}", list(|one| one.rank.to_string()));
     let searched = found.iter().map(|one| one.next.abs_diff(one.first)).sum();
     let left = found.iter().map(|one| one.next.abs_diff(one.last)).sum();
+    reader.rows.consult_schema();
     let RowMaker { filter, undecoded, .. } = reader.rows;
     Ok(Page {
         records,
@@ -290,6 +291,7 @@ impl<'r, 's> Reader<'r, 's> {
             clock,
             room,
             undecoded: None,
+            attempts: Default::default(),
         };
         Ok(Self { source, ranges, rows, times: None })
     }

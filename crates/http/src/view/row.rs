@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_formats::dead_letters::Origin;
 use ottla_formats::filter::numbers::{float, guess_integer, header_number, integer};
+use ottla_formats::filter::undecoded::Attempt;
 use ottla_formats::filter::{Filter, MAX_QUERY_BYTES, fields};
 use ottla_formats::internal_records::Decoder as InternalDecoder;
 use ottla_formats::schemas::{Decoded, Decoder, Part, SchemaFile};
@@ -188,6 +189,8 @@ pub struct RowMaker<'q, 's> {
     pub room: usize,
     /// Why a record that names a schema was filtered only by its bytes.
     pub undecoded: Option<String>,
+    /// How the registry has fared with the key and the value that the filter has read last.
+    pub attempts: [Attempt; 2],
 }
 
 impl RowMaker<'_, '_> {
@@ -235,6 +238,9 @@ impl RowMaker<'_, '_> {
         }
         let decoder = self.decoder.as_mut().filter(|_| uses_schema);
         let decoded = decoder.and_then(|it| it.decode(record, part));
+        if uses_schema && self.filter.reads(part) {
+            self.note_attempt(record, part, decoded.as_ref());
+        }
         // A small integer begins with the same byte as the id of a schema.
         if decoded.as_ref().is_none_or(|it| it.schema.is_none())
             && let Some((kind, text)) = internal.or_else(|| reading.number(bytes?))
@@ -244,8 +250,32 @@ impl RowMaker<'_, '_> {
         decoded.map(Content::by_registry).unwrap_or_default()
     }
 
+    fn note_attempt(&mut self, record: &Record<'_>, part: Part, decoded: Option<&Decoded>) {
+        let (may_be_number, has_registry) = (self.filter.takes_numbers(part), decoded.is_some());
+        self.attempts[part as usize] =
+            Attempt::of(record, part, decoded, may_be_number, &|| has_registry);
+        if let Some(Decoded { id, schema: Some(writer), json: Ok(_), .. }) = decoded
+            && part == Part::Value
+        {
+            self.filter.add_schema(Some(*id), &writer.schema);
+        }
+    }
+
+    /// Shows the filter the topic's own schema, if that decides whether a field is mistyped.
+    pub fn consult_schema(&mut self) {
+        if !self.filter.needs_subject() {
+            return;
+        }
+        if let Some(file) = &self.files[1] {
+            self.filter.add_schema(None, &file.schema);
+        } else if let Some(schema) = self.decoder.as_ref().and_then(Decoder::latest_value_schema) {
+            self.filter.add_schema(None, &schema);
+        }
+    }
+
     /// The key and the value of a record that matches.
     fn matching(&mut self, record: &Record<'_>) -> Option<[Content; 2]> {
+        self.attempts = Default::default();
         let [key, value] = self.internal(record);
         let key = self.content(record, Part::Key, key);
         let is_rejected = self.filter.rejects_key(record, key.shown());

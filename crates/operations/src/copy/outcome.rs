@@ -61,6 +61,8 @@ pub enum CopyError {
     ProtectedSubject(String),
     /// Only the target's registry has this id, so the record would be read with a wrong schema.
     ForeignId(Part, SchemaId),
+    /// Most records have an id in this part, such as this one, and the source's registry has none of them.
+    UnknownIds(Part, SchemaId),
     /// The schema of this part cannot be copied.
     Registry(Part, RegistryError),
     /// The source cannot be read.

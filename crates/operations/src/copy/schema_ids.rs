@@ -69,7 +69,25 @@ impl SchemaIds {
             ids.parts.retain(|part| *part != Part::Key);
         }
         ids.keys_change = ids.rewrite_all(start)?;
+        ids.parts.iter().try_for_each(|part| ids.require_known_id(*part, start))?;
         Ok(ids)
+    }
+
+    /// A few unknown ids are poison records or binary data, and their exact copy is complete. If most records
+    /// have one and no id is known, the registry may be the wrong one, and the copy would lack its schemas.
+    fn require_known_id(&self, part: Part, start: &RecordBuffer) -> Result<()> {
+        if self.known.iter().any(|((of, _), new_id)| *of == part && new_id.is_some()) {
+            return Ok(());
+        }
+        let records = || start.iter().map(|it| it.record).filter(|it| part.of(it).is_some());
+        let ids = records().filter_map(|it| Some(part.likely_id(&it)?.0));
+        let mut unknown = ids.filter(|id| self.known.contains_key(&(part, *id)));
+        match unknown.next() {
+            Some(id) if 2 * (1 + unknown.count()) > records().count() => {
+                Err(CopyError::UnknownIds(part, id))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Registers the schemas of the start, and lets [`Self::rewrite`] register later ones.

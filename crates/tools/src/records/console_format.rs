@@ -200,6 +200,19 @@ impl Format {
         matches!(self, Self::Text(format) if format.omits_values())
     }
 
+    /// Appends a record in a format of `ottla consume`, which needs nothing of the record's batch.
+    pub fn append_alone(&self, name: &TopicPartition, record: &Record<'_>, out: &mut Vec<u8>) {
+        match self {
+            Self::Text(format) => format.append(name, record, out),
+            Self::Json => {
+                let headers = record.headers.iter().collect();
+                let contents = NewRecord { key: record.key, value: record.value, headers };
+                json_lines::append(name, record.offset.0, record.timestamp.0, &contents, out);
+            }
+            _ => debug_assert!(matches!(self, Self::Nothing)),
+        }
+    }
+
     /// Appends a record, with its delivery count if it has one. If it cannot be read, appends
     /// nothing and returns the message for the user.
     pub fn append(
@@ -212,15 +225,8 @@ impl Format {
     ) -> Result<(), String> {
         let len = out.len();
         let appended = match self {
-            Self::Nothing => Ok(()),
-            Self::Text(format) => {
-                format.append(name, record, out);
-                Ok(())
-            }
-            Self::Json => {
-                let headers = record.headers.iter().collect();
-                let contents = NewRecord { key: record.key, value: record.value, headers };
-                json_lines::append(name, record.offset.0, record.timestamp.0, &contents, out);
+            Self::Nothing | Self::Text(_) | Self::Json => {
+                self.append_alone(name, record, out);
                 Ok(())
             }
             Self::Plain(format) => format.print(name, record, batch, deliveries, out),

@@ -14,7 +14,7 @@ use ottla_client::consumer::{Consumer, FetchSettings, Loss, Losses, Reset, Sourc
 use ottla_client::groups::committed;
 use ottla_formats::key_type::KeyType;
 use ottla_formats::reader::check_partition;
-use ottla_formats::schemas::{Decoder, Part, SchemaFile, SchemaHashes};
+use ottla_formats::schemas::{Part, SchemaFile, SchemaHashes};
 use ottla_formats::units::duration;
 use ottla_schemas::Notation;
 use ottla_system::sys::clock::wall_now;
@@ -24,6 +24,7 @@ use ottla_types::{SortedMap, SortedSet, TopicPartition};
 use super::console_format::Format;
 use super::decoding::{Decoding, Policy};
 use super::filtering::FilterOptions;
+use super::latest::Latest;
 use super::printer::Printer;
 use super::range::{Offsets, Plan, Selection, Window};
 use super::sorter::Sorter;
@@ -32,9 +33,9 @@ use super::time_limit::{STOP_GRACE, TimeLimit};
 use super::topic_options::{ClusterOptions, key_type, look_up, separator};
 use crate::client_config::ClientConfig;
 use crate::dates::past_millis;
+use crate::foreign_options::offset_advice;
 use crate::progress::Progress;
 use crate::schemas::options::{FileOptions, RegistryOption, registry_of_records};
-use crate::target::services::expects_registry;
 use crate::topics::names::TopicPattern;
 use crate::{Console, Failure, Given, Properties, Syntax, Tool, end_if_signalled, set};
 
@@ -49,7 +50,9 @@ const SIGNAL_POLL: Duration = Duration::from_millis(100);
   ottla consume orders --key alice --where 'total>100'
   ottla consume --include '.*' --stop-at-end --search A-1234 --sort time
   ottla consume orders --max-records 1 --timeout 10s
-  ottla consume orders --decode
+  ottla consume orders-dlq --where error=timeout --count
+  ottla consume prices --latest-per-key --verbose
+  ottla consume orders --stop-at-end --decode | jq .total
   ottla consume orders --schema-file order.proto
   ottla consume orders payments --format '%t %o %k %s\\n'
   ottla consume orders --stop-at-end --json --output orders.jsonl")]
@@ -73,8 +76,8 @@ pub struct Options {
     /// precedence.
     #[arg(short, long, group = "from", value_parser = offset, allow_negative_numbers = true)]
     offset: Option<String>,
-    /// Print only records from this time on: 10m, 2h30m or 7d ago, 2026-01-31T12:00Z, or
-    /// milliseconds since 1970.
+    /// Print only records from this time on: 10m, 2h30m or 7d ago, 2026-01-31 (in UTC),
+    /// 2026-01-31T12:00Z, or milliseconds since 1970.
     #[arg(long, group = "from", value_name = "TIME", value_parser = time)]
     since: Option<i64>,
     /// Start with the last N records of each partition.
@@ -103,6 +106,10 @@ pub struct Options {
     /// holds up to 256 MiB in memory.
     #[arg(long, value_name = "ORDER", value_parser = ["time"])]
     sort: Option<String>,
+    /// Read to the end, and print only the latest record of each key that is not deleted. Filters apply
+    /// afterwards. Holds up to 256 MiB in memory.
+    #[arg(long)]
+    latest_per_key: bool,
     /// Read only these partitions.
     #[arg(short, long, value_name = "N,...", value_delimiter = ',')]
     partition: Vec<i32>,
@@ -123,14 +130,17 @@ pub struct Options {
     /// Print each record as one line of JSON, which `ottla produce --json` can read.
     #[arg(long, group = "output")]
     json: bool,
+    /// Read to the end, and print only the number of matching records.
+    #[arg(long, group = "output", conflicts_with_all = ["sort", "key_type"])]
+    count: bool,
     /// Print keys as this type: int or long for Java's binary numbers, or string.
     #[arg(long, value_name = "TYPE", value_parser = key_type, conflicts_with = "key_schema")]
     key_type: Option<KeyType>,
     /// Write to this file instead of standard output. An existing file is overwritten.
     #[arg(long = "output", value_name = "FILE")]
     output_file: Option<PathBuf>,
-    /// Decode keys and values that have a schema, and print them as JSON. Implied by
-    /// --schema-registry.
+    /// Decode keys and values that have a schema, and print them as JSON. This is the default on a
+    /// terminal, except with --json or --format, and is implied by --schema-registry.
     #[arg(short, long)]
     decode: bool,
     /// Print Avro in its JSON encoding: unions name their branch, times are numbers, and decimals
@@ -150,12 +160,12 @@ pub struct Options {
 }
 
 /// A number, or a value of `auto.offset.reset`.
-pub fn offset(text: &str) -> Result<String, &'static str> {
+pub fn offset(text: &str) -> Result<String, String> {
     match (text, text.parse::<i64>()) {
         ("start" | "beginning" | "earliest", _) => Ok("earliest".into()),
         ("end" | "latest", _) => Ok("latest".into()),
         (_, Ok(0..)) => Ok(text.into()),
-        _ => Err("expected start, end or an offset; for the last records, use --last"),
+        _ => Err(offset_advice(text)),
     }
 }
 
@@ -173,6 +183,7 @@ impl Tool for Options {
         }
         self.names.append(&mut self.topic);
         self.stop_at_end |= self.until.or(self.until_offset).is_some();
+        self.stop_at_end |= self.count || self.latest_per_key;
         let mut limit = None;
         let done = self.print_records(&mut limit, console);
         match (done, limit.and_then(|it| it.expiry())) {
@@ -196,8 +207,16 @@ impl Options {
         self.files.require_files()?;
         let files = self.files.read(console)?;
         let decodes = self.decode || self.registry.is_given() || self.avro_json && files.is_empty();
-        let registry = decodes.then(|| self.registry.client(&mut config)).transpose()?;
         let is_terminal = self.output().is_none() && io::stdout().is_terminal();
+        // A program may read these formats, even through a terminal.
+        let is_for_person = is_terminal && !self.json && !self.count && self.format.is_none();
+        let may_decode = is_for_person
+            || !files.is_empty()
+            || Part::BOTH.into_iter().any(|part| self.filters.reads(part));
+        let registry = match decodes {
+            true => Some(self.registry.client(&mut config)?),
+            false => may_decode.then(|| self.registry.client_if_needed(&mut config)),
+        };
         let format = self.output_format(is_terminal);
         self.check_decoding(&format, &files, decodes)?;
         let registry_config = config.clone();
@@ -215,20 +234,21 @@ impl Options {
         let mut printer =
             Printer::new(format, self.max_records.filter(|_| self.sort.is_none()), false);
         printer.sorter = self.sort.is_some().then(Sorter::default);
-        let clock = Arc::clone(consumer.client().clock());
-        let decoder = registry.map(|it| Decoder::new(it, "", clock));
-        let notation = if self.avro_json { Notation::Avro } else { Notation::WithDefaults };
-        let policy = match consumer.is_in_group() {
-            is_in_group if self.partial => Policy::Partial { is_in_group },
-            true => Policy::Stop,
-            false => Policy::LeaveOut,
-        };
-        printer.decoding =
-            (decodes || !files.is_empty()).then(|| Decoding::new(decoder, files, notation, policy));
-        if let Some(decoding) = &mut printer.decoding {
-            decoding.expects_registry =
-                !decodes || expects_registry(consumer.client(), &registry_config);
+        printer.latest = self.latest_per_key.then(Latest::default);
+        if let Some(registry) = registry {
+            let mut decoding = Decoding::new(registry, consumer.client(), registry_config.clone());
+            (decoding.files, decoding.is_requested) = (files, decodes);
             decoding.skips_keys = self.key_type.is_some();
+            if self.avro_json {
+                decoding.notation = Notation::Avro;
+            }
+            decoding.policy = match consumer.is_in_group() {
+                is_in_group if self.partial => Policy::Partial { is_in_group },
+                is_in_group if is_for_person => Policy::Mark { is_in_group },
+                true => Policy::Stop,
+                false => Policy::LeaveOut,
+            };
+            printer.decoding = Some(decoding);
         }
         printer.key_type = self.key_type;
         printer.hashes = (self.json)
@@ -236,7 +256,6 @@ impl Options {
         // A group ends at offsets instead, because it must not commit records that it has skipped.
         printer.window = Window::new(self.selection()).filter(|_| !consumer.is_in_group());
         printer.filtering = filtering;
-        printer.suggests_decoding = is_terminal && printer.decoding.is_none();
         let done = self.consume(&mut consumer, &mut printer, limit.as_ref(), own);
         let closed = consumer.commit_and_leave();
         done?;
@@ -291,7 +310,7 @@ impl Options {
             true => Format::Json,
             false => Format::Text(TextFormat {
                 key_separator: self.key_separator.clone(),
-                template: self.format.clone(),
+                template: if self.count { Some(String::new()) } else { self.format.clone() },
                 is_verbose: self.verbose,
                 names_topic: self.names.len() != 1,
                 escapes: is_terminal,
@@ -313,7 +332,10 @@ impl Options {
         };
         let has_file = |part: Part| files.iter().any(|(of, _)| *of == part);
         let needs_registry = Part::BOTH.into_iter().any(|part| is_used(part) && !has_file(part));
-        let reason = if has_file(Part::Key) && !is_used(Part::Key) {
+        let has_schemas = uses_registry || !files.is_empty();
+        let reason = if self.count && has_schemas && !Part::BOTH.into_iter().any(is_used) {
+            "decoding has no effect, because --count prints no records"
+        } else if has_file(Part::Key) && !is_used(Part::Key) {
             "--key-schema-file has no effect, because keys are not printed. Add --verbose or -K"
         } else if has_file(Part::Value) && !is_used(Part::Value) {
             "--schema-file has no effect, because --format has no %s"
@@ -326,7 +348,7 @@ impl Options {
             && files.iter().all(|(_, file)| file.format() != ottla_schemas::Format::Avro.name())
         {
             "--avro-json has no effect, because the schema is not Avro"
-        } else if self.partial && !uses_registry && files.is_empty() {
+        } else if self.partial && !has_schemas {
             "--partial needs --decode or a schema file"
         } else {
             return Ok(());
@@ -383,6 +405,9 @@ impl Options {
         } else if is_in_group && self.sort.is_some() {
             "--sort cannot be used with a group (--group or group.id), because the group would commit \
              records before they are printed"
+        } else if is_in_group && (self.count || self.latest_per_key) {
+            "--count and --latest-per-key cannot be used with a group (--group or group.id), because the \
+             group would commit records that are not printed. `ottla groups describe` shows its lag"
         } else if self.sort.is_some() && !self.stop_at_end {
             "--sort must read all records first, so it needs --stop-at-end, --until or --until-offset"
         } else {
@@ -525,7 +550,7 @@ impl Options {
     fn finish(
         &self,
         losses: &Losses,
-        printer: Printer,
+        mut printer: Printer,
         gaps_at_end: &[String],
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
@@ -547,7 +572,7 @@ impl Options {
             console.note("No record is in this range.");
         }
         if let Some(filtering) = printer.filtering {
-            filtering.finish(has_enough, console);
+            filtering.finish(&self.names, printer.decoding.as_mut(), has_enough, console);
         }
         printer.decoding.map_or(Ok(()), |decoding| decoding.finish(console))?;
         match has_losses {
@@ -615,6 +640,10 @@ impl Options {
             }
         }
         drop(progress);
+        printer.print_latest(console)?;
+        if self.count {
+            writeln!(console.out, "{}", printer.count)?;
+        }
         Ok(printer.print_sorted(self.max_records, console.out)?)
     }
 

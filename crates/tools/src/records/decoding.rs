@@ -1,18 +1,33 @@
-//! `ottla consume --decode`: which records are printed as JSON, and what happens to the others.
+//! Decodes records for the filters and the output of `ottla consume`, and decides what happens to the
+//! records that cannot be decoded.
 //!
-//! A record that cannot be decoded completely is left out, and is a gap. With `--partial` it is printed
-//! as far as it can be decoded, or else as it is stored.
+//! A filter reads such a record as its bytes, and a terminal shows it with a mark. Any other output is
+//! decoded only on request, and is strict: the record is left out, and is a gap. With `--partial` it is
+//! printed as far as it can be decoded, or else as it is stored.
 
-use std::io::Write;
+use std::cell::LazyCell;
+use std::rc::Rc;
 
-use ottla_formats::escape::visible;
-use ottla_formats::schemas::{Decoder, Part, RegistryError, SchemaFile};
+use ottla_client::Client;
+use ottla_formats::escape::{append_visible, visible};
+use ottla_formats::filter::undecoded::{Attempt, Undecoded, is_long};
+use ottla_formats::filter::{Filter, Remark};
+use ottla_formats::schemas::{
+    Decoder, Part, RegistryClient, RegistryError, SchemaFile, SchemaId, WriterSchema,
+};
 use ottla_records::record::Record;
 use ottla_schemas::Notation;
 use ottla_types::{SortedMap, TopicPartition};
 
+use crate::client_config::ClientConfig;
+use crate::target::services::expects_registry;
 use crate::{Console, Failure};
 
+/// A terminal shows this in front of a key or value that cannot be decoded.
+const MARK: &str = "[not decoded] ";
+/// After this many numbers in a row, the registry is no longer asked about the ids that they begin with.
+const MAX_LOOKED_UP_NUMBERS: u32 = 100;
+const LACKS_ID: &str = "has no schema id, although the topic uses a schema.";
 /// Only this many records are named. Further ones are counted.
 const MAX_NAMED: u64 = 10;
 const ADVICE: &str = "Add --partial to print such records too, as far as they can be decoded.";
@@ -25,11 +40,20 @@ pub struct Decoded {
     pub type_name: Option<String>,
 }
 
+/// What an attempt that tolerates failure has made of a key or value.
+#[derive(Default)]
+pub struct Reading {
+    pub attempt: Attempt,
+    pub decoded: Option<Decoded>,
+    /// The registry's schema that has decoded it.
+    pub schema: Option<(SchemaId, Rc<WriterSchema>)>,
+}
+
 /// `Undecodable` is a sentence that names a key or value, and says why it cannot be decoded.
 pub struct Undecodable(String);
 
 /// The result is `None` for a key or value that is used as it is stored.
-pub type Decode<T> = Result<Option<T>, Undecodable>;
+type Decode<T> = Result<Option<T>, Undecodable>;
 
 /// A `Policy` says what happens to a record that cannot be decoded completely.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,6 +64,8 @@ pub enum Policy {
     Stop,
     /// The record is printed as far as possible. An outage of the registry is still a gap.
     Partial { is_in_group: bool },
+    /// The record is shown as it is stored, with a mark. This is for a terminal, which decodes unasked.
+    Mark { is_in_group: bool },
 }
 
 impl Policy {
@@ -58,54 +84,101 @@ enum Usage {
 }
 
 pub struct Decoding {
-    decoder: Option<Decoder<'static>>,
+    decoder: Decoder<'static>,
     /// They come before the registry.
-    files: Vec<(Part, SchemaFile)>,
-    notation: Notation,
-    policy: Policy,
+    pub files: Vec<(Part, SchemaFile)>,
+    pub notation: Notation,
+    pub policy: Policy,
+    /// The user has asked for output that the registry has decoded.
+    pub is_requested: bool,
+    /// The user has named the type of the keys, so they have no schema.
+    pub skips_keys: bool,
     usages: [SortedMap<String, Usage>; 2],
     left_out: u64,
+    marked: Undecoded,
+    /// For keys and for values, how many in a row have turned out to be numbers.
+    numbers: [u32; 2],
     /// Why a schema that may well exist was not available.
     registry_error: Option<RegistryError>,
     /// False if nobody has named or announced a registry, so that there may be none.
-    pub expects_registry: bool,
-    /// The user has named the type of the keys, so they have no schema.
-    pub skips_keys: bool,
+    expects_registry: LazyCell<bool, Box<dyn FnOnce() -> bool>>,
 }
 
 impl Decoding {
-    pub fn new(
-        mut decoder: Option<Decoder<'static>>,
-        files: Vec<(Part, SchemaFile)>,
-        notation: Notation,
-        policy: Policy,
-    ) -> Self {
-        if !policy.is_partial() {
-            decoder.iter_mut().for_each(Decoder::reject_unknown_fields);
-        }
-        let usages = Default::default();
+    /// Returns a decoding for filters alone. It sends no request until a record needs one.
+    pub fn new(registry: RegistryClient<'static>, client: &Client, config: ClientConfig) -> Self {
+        let (decoder, client) = (Decoder::new(registry, "", client.clock().clone()), client.fork());
         Self {
             decoder,
-            files,
-            notation,
-            policy,
-            usages,
-            left_out: 0,
-            registry_error: None,
-            expects_registry: true,
+            files: Vec::new(),
+            notation: Notation::WithDefaults,
+            policy: Policy::LeaveOut,
+            is_requested: false,
             skips_keys: false,
+            usages: Default::default(),
+            left_out: 0,
+            marked: Undecoded::default(),
+            numbers: [0; 2],
+            registry_error: None,
+            expects_registry: LazyCell::new(Box::new(move || expects_registry(&client, &config))),
         }
     }
 
-    /// Decodes a part for the output.
-    pub fn json(
+    /// Decodes the key and the value for the output, unless it omits them.
+    pub fn for_output(
         &mut self,
         name: &TopicPartition,
         record: &Record<'_>,
-        part: Part,
+        omitted: [bool; 2],
         console: &mut Console<'_>,
-    ) -> Decode<Decoded> {
-        self.judge(name, record, part, self.notation, console)
+    ) -> Result<[Option<Decoded>; 2], Undecodable> {
+        if matches!(self.policy, Policy::Mark { .. }) {
+            return self.for_terminal(name, record, omitted);
+        }
+        let mut json = |part: Part| match omitted[part as usize] || !self.is_requested_for(part) {
+            true => Ok(None),
+            false => self.judge(name, record, part, console),
+        };
+        Ok([json(Part::Key)?, json(Part::Value)?])
+    }
+
+    fn is_requested_for(&self, part: Part) -> bool {
+        self.is_requested || self.file(part).is_some()
+    }
+
+    fn file(&self, part: Part) -> Option<&SchemaFile> {
+        self.files.iter().find(|(of, _)| *of == part).map(|(_, file)| file)
+    }
+
+    fn for_terminal(
+        &mut self,
+        name: &TopicPartition,
+        record: &Record<'_>,
+        omitted: [bool; 2],
+    ) -> Result<[Option<Decoded>; 2], Undecodable> {
+        let (mut attempts, mut shown) = (<[Attempt; 2]>::default(), [None, None]);
+        let mut was_requested = false;
+        for part in Part::BOTH.into_iter().filter(|part| !omitted[*part as usize]) {
+            let Reading { mut attempt, decoded, .. } =
+                self.read(name, record, part, self.notation, true, true);
+            if self.is_requested
+                && matches!(attempt, Attempt::Plain)
+                && self.expects_schema(name, record, part) == Ok(true)
+            {
+                attempt = Attempt::Poison(LACKS_ID.into());
+            }
+            let is_marked = match attempt {
+                Attempt::Poison(_) | Attempt::Unavailable(_) => true,
+                Attempt::Plain => self.marked.has_decoded(&name.topic, part),
+                Attempt::Skipped | Attempt::Decoded => false,
+            };
+            was_requested |= is_marked && self.is_requested_for(part);
+            shown[part as usize] = decoded.or_else(|| marked(part.of_stored(record)?, is_marked));
+            attempts[part as usize] = attempt;
+        }
+        let place = (&*name.topic, name.partition, record.offset.0);
+        self.marked.add(place, &attempts, was_requested).map_err(|it| Undecodable(visible(&it)))?;
+        Ok(shown)
     }
 
     /// Decodes a part as the web UI does, whatever notation is printed.
@@ -114,14 +187,70 @@ impl Decoding {
         name: &TopicPartition,
         record: &Record<'_>,
         part: Part,
-        console: &mut Console<'_>,
-    ) -> Decode<Decoded> {
-        self.judge(name, record, part, Notation::WithDefaults, console)
+        may_be_number: bool,
+    ) -> Reading {
+        self.read(name, record, part, Notation::WithDefaults, false, may_be_number)
     }
 
-    /// True if schema ids are looked up in a registry.
-    pub fn has_registry(&self) -> bool {
-        self.decoder.is_some()
+    fn read(
+        &mut self,
+        name: &TopicPartition,
+        record: &Record<'_>,
+        part: Part,
+        notation: Notation,
+        is_strict: bool,
+        may_be_number: bool,
+    ) -> Reading {
+        let stored = part.of_stored(record).filter(|_| !(part == Part::Key && self.skips_keys));
+        let Some(bytes) = stored else { return Reading::default() };
+        if let Some(file) = self.file(part) {
+            let (attempt, decoded) = match by_file(file, bytes, notation, is_strict) {
+                Ok(decoded) => (Attempt::Decoded, Some(decoded)),
+                Err(cause) => (Attempt::Poison(format!("cannot be decoded with {cause}")), None),
+            };
+            return Reading { attempt, decoded, schema: None };
+        }
+        let numbers = self.numbers[part as usize];
+        if may_be_number && numbers >= MAX_LOOKED_UP_NUMBERS && is_long(bytes) {
+            return Reading::default();
+        }
+        let found = self.by_registry(&name.topic, record, part, notation, is_strict);
+        let expects_registry = || *self.expects_registry;
+        let attempt = Attempt::of(record, part, found.as_ref(), may_be_number, &expects_registry);
+        let Some(found) = found else { return Reading { attempt, ..Reading::default() } };
+        self.numbers[part as usize] =
+            if matches!(attempt, Attempt::Skipped) { numbers + 1 } else { 0 };
+        match found.json {
+            Ok(json) => {
+                let (is_protobuf, type_name) = (found.message.is_some(), found.type_name);
+                let decoded = Some(Decoded { json, is_protobuf, type_name });
+                Reading { attempt, decoded, schema: found.schema.map(|it| (found.id, it)) }
+            }
+            Err(error) => {
+                // A terminal that decodes unasked has nothing to fail for.
+                let is_needed = !is_strict || self.is_requested;
+                if is_needed && matches!(attempt, Attempt::Unavailable(_)) {
+                    self.registry_error = Some(error);
+                }
+                Reading { attempt, ..Reading::default() }
+            }
+        }
+    }
+
+    /// Shows the filters the schema of each topic, if that decides whether a field is mistyped.
+    pub fn consult_schemas(&mut self, topics: &[&str], filters: &mut [Filter]) {
+        if let Some(file) = self.file(Part::Value) {
+            return filters.iter_mut().for_each(|it| it.add_schema(None, &file.schema));
+        }
+        for topic in topics {
+            if !filters.iter_mut().any(Filter::needs_subject) {
+                break;
+            }
+            self.decoder.set_topic(topic);
+            if let Some(schema) = self.decoder.latest_value_schema() {
+                filters.iter_mut().for_each(|it| it.add_schema(None, &schema));
+            }
+        }
     }
 
     /// Reports a record that is not printed. Fails if the command must not go past it.
@@ -130,7 +259,10 @@ impl Decoding {
         Undecodable(reason): Undecodable,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
-        if matches!(self.policy, Policy::Stop | Policy::Partial { is_in_group: true }) {
+        if let Policy::Stop
+        | Policy::Partial { is_in_group: true }
+        | Policy::Mark { is_in_group: true } = self.policy
+        {
             let advice = if self.registry_error.is_some() { "" } else { ADVICE };
             let text = format!("Error: {reason}\nThe group stays at this record. {advice}");
             return Err(Failure::message(text.trim_end()));
@@ -150,25 +282,23 @@ impl Decoding {
         name: &TopicPartition,
         record: &Record<'_>,
         part: Part,
-        notation: Notation,
         console: &mut Console<'_>,
     ) -> Decode<Decoded> {
         if part == Part::Key && self.skips_keys {
             return Ok(None);
         }
         let is_partial = self.policy.is_partial();
-        let stored = if part == Part::Key { record.key } else { record.value };
-        let problem = match self.decode(&name.topic, record, part, notation) {
+        let problem = match self.decode(&name.topic, record, part) {
             Some(Ok(decoded)) => {
                 self.note_encoded(name, part, console);
                 return Ok(Some(decoded));
             }
             Some(Err((_, false))) | None if is_partial => return Ok(None),
             Some(Err((cause, _))) => format!("cannot be decoded with {}", visible(&cause)),
-            None if stored.is_none() => return Ok(None),
+            None if part.of_stored(record).is_none() => return Ok(None),
             None => match self.expects_schema(name, record, part) {
                 Ok(false) => return Ok(None),
-                Ok(true) => "has no schema id, although the topic uses a schema.".to_owned(),
+                Ok(true) => LACKS_ID.to_owned(),
                 Err(error) => {
                     self.registry_error = Some(error);
                     "has no schema id, and the registry cannot say whether it needs one.".to_owned()
@@ -189,13 +319,13 @@ impl Decoding {
         record: &Record<'_>,
         part: Part,
     ) -> Result<bool, RegistryError> {
-        let Some(decoder) = &mut self.decoder else { return Ok(false) };
         let usages = &mut self.usages[part as usize];
         if let Some(usage) = usages.get(&*name.topic) {
             return Ok(matches!(usage, Usage::Encoded));
         }
-        let has_subject = match decoder.has_subject(part) {
-            Err(RegistryError::Unavailable(_)) if !self.expects_registry => false,
+        self.decoder.set_topic(&name.topic);
+        let has_subject = match self.decoder.has_subject(part) {
+            Err(RegistryError::Unavailable(_)) if !*self.expects_registry => false,
             answer => answer?,
         };
         let plain = Usage::Plain { partition: name.partition, offset: record.offset.0 };
@@ -225,20 +355,13 @@ impl Decoding {
         topic: &str,
         record: &Record<'_>,
         part: Part,
-        notation: Notation,
     ) -> Option<Result<Decoded, (String, bool)>> {
-        if let Some((_, file)) = self.files.iter().find(|(of, _)| *of == part) {
-            let bytes = if part == Part::Key { record.key } else { record.value };
-            let is_protobuf = file.message.is_some();
-            let decoded = file
-                .decode_with(bytes?, notation, !self.policy.is_partial())
-                .map(|(json, _)| Decoded { json, is_protobuf, type_name: None });
-            return Some(decoded.map_err(|error| (format!("{}: {error}", file.name), false)));
+        let (notation, is_strict) = (self.notation, !self.policy.is_partial());
+        if let Some(file) = self.file(part) {
+            let decoded = by_file(file, part.of_stored(record)?, notation, is_strict);
+            return Some(decoded.map_err(|cause| (cause, false)));
         }
-        let decoder = self.decoder.as_mut()?;
-        decoder.set_topic(topic);
-        decoder.set_notation(notation);
-        let decoded = decoder.decode(record, part)?;
+        let decoded = self.by_registry(topic, record, part, notation, is_strict)?;
         let error = match decoded.json {
             Ok(json) => {
                 let is_protobuf = decoded.message.is_some();
@@ -255,23 +378,60 @@ impl Decoding {
         Some(Err((cause, is_outage)))
     }
 
-    /// Counts the records that were left out. Fails with advice if the registry was the cause.
+    /// Returns `None` for a part without a schema id. Only a strict reading rejects unknown fields.
+    fn by_registry(
+        &mut self,
+        topic: &str,
+        record: &Record<'_>,
+        part: Part,
+        notation: Notation,
+        is_strict: bool,
+    ) -> Option<ottla_formats::schemas::Decoded> {
+        // Another topic empties the cache, so a plain one must not be announced.
+        part.split_stored(record)?;
+        self.decoder.set_topic(topic);
+        self.decoder.set_notation(notation);
+        self.decoder.reject_unknown_fields(is_strict);
+        self.decoder.decode(record, part)
+    }
+
+    /// Counts the records that were left out or marked. Fails with advice if the registry has caused a gap.
     pub fn finish(self, console: &mut Console<'_>) -> Result<(), Failure> {
         if self.left_out > MAX_NAMED {
             console.gap(&format!("{} records were not decoded.", self.left_out));
         }
-        self.registry_error.map_or(Ok(()), |error| Err(error.into()))
+        self.marked.remark("shown").iter().for_each(|it| report(it, console));
+        self.registry_error.filter(|_| console.has_failed).map_or(Ok(()), |it| Err(it.into()))
     }
 }
 
-/// Tells the user about `--decode` if the value has a schema id. Returns true if it has done so.
-pub fn suggest_decoding(record: &Record<'_>, err: &mut dyn Write) -> bool {
-    let has_schema = Part::Value.split_stored(record).is_some();
-    if has_schema {
-        let _ = writeln!(
-            err,
-            "Hint: these records seem to be encoded with a schema. Add --decode to print them as JSON."
-        );
+/// Prints a remark. A doubt makes the command fail.
+pub fn report(remark: &Remark, console: &mut Console<'_>) {
+    match remark {
+        Remark::Note(text) => console.note(&visible(text)),
+        Remark::Doubt(text) => console.gap(&visible(text)),
     }
-    has_schema
+}
+
+/// The error names the file and the cause.
+fn by_file(
+    file: &SchemaFile,
+    bytes: &[u8],
+    notation: Notation,
+    is_strict: bool,
+) -> Result<Decoded, String> {
+    match file.decode_with(bytes, notation, is_strict) {
+        Ok((json, _)) => Ok(Decoded { json, is_protobuf: file.message.is_some(), type_name: None }),
+        Err(error) => Err(format!("{}: {error}", file.name)),
+    }
+}
+
+/// Returns the text that a terminal shows in place of these bytes, if they are marked.
+fn marked(bytes: &[u8], is_marked: bool) -> Option<Decoded> {
+    is_marked.then(|| {
+        let mut text = Vec::from(MARK);
+        append_visible(bytes, &mut text);
+        let json = String::from_utf8_lossy(&text).into_owned();
+        Decoded { json, is_protobuf: false, type_name: None }
+    })
 }

@@ -4,12 +4,13 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use ottla_formats::escape::visible;
 use ottla_formats::filter::numbers::guess_integer;
-use ottla_formats::filter::{Filter, FilterQuery};
+use ottla_formats::filter::undecoded::{Attempt, Undecoded};
+use ottla_formats::filter::{Filter, FilterQuery, Remark};
 use ottla_formats::schemas::Part;
 use ottla_records::record::Record;
-use ottla_types::{SortedSet, TopicPartition};
+use ottla_types::TopicPartition;
 
-use super::decoding::{Decoded, Decoding, Undecodable};
+use super::decoding::{Decoding, Reading, report};
 use crate::{Console, Failure};
 
 #[derive(Debug, Args)]
@@ -23,11 +24,10 @@ pub struct FilterOptions {
     #[arg(short = 'H', long, value_name = "NAME=VALUE")]
     header: Vec<String>,
     /// Print only records whose JSON value meets a condition, such as city=Oslo or
-    /// 'customer.city=Oslo and total>100'; may be repeated. Add --decode for records with a schema.
+    /// 'customer.city=Oslo and total>100'; may be repeated.
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<String>,
-    /// Print only records that contain this text in their key, value or headers, in any case. Add
-    /// --decode for records with a schema.
+    /// Print only records that contain this text in their key, value or headers, in any case.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     search: Option<String>,
 }
@@ -96,147 +96,116 @@ pub struct Filtering {
     headers: Vec<Filter>,
     conditions: Vec<Filter>,
     search: Option<Filter>,
-    /// The number of values that `--where` has looked at.
-    searched: u64,
-    /// The number of records that were skipped because they have a schema and were not decoded.
-    undecoded: u64,
+    undecoded: Undecoded,
+    /// The user has been told that a schema is not available.
+    has_reported_outage: bool,
 }
 
 impl Filtering {
-    /// True if the record passes all filters.
+    /// Returns true if the record passes all filters. `decoding` is needed if a filter reads keys or values.
     pub fn accepts(
         &mut self,
         name: &TopicPartition,
         record: &Record<'_>,
-        mut decoding: Option<&mut Decoding>,
-        console: &mut Console<'_>,
-    ) -> Result<bool, Undecodable> {
-        Ok(self.has_fields(name, record, decoding.as_deref_mut(), console)?
-            && self.has_text(name, record, decoding, console)?)
-    }
-
-    /// True if the record has the text of `--search`, as it is stored or as the web UI shows it.
-    fn has_text(
-        &mut self,
-        name: &TopicPartition,
-        record: &Record<'_>,
-        mut decoding: Option<&mut Decoding>,
-        console: &mut Console<'_>,
-    ) -> Result<bool, Undecodable> {
-        let Some(filter) = &mut self.search else { return Ok(true) };
-        let mut shown = |part, stored: Option<&[u8]>| {
-            let decoded = decoding.as_mut().map(|it| it.for_filter(name, record, part, console));
-            let json = decoded.transpose()?.flatten().map(|it| it.json);
-            Ok(json.or_else(|| Some(guess_integer(stored?)?.1)))
-        };
-        let texts = [shown(Part::Key, record.key)?, shown(Part::Value, record.value)?];
-        if filter.matches(
-            record,
-            texts.each_ref().map(|it| it.as_deref().map(str::as_bytes)),
-            false,
-        ) {
-            return Ok(true);
-        }
-        if !decoding.is_some_and(|it| it.has_registry()) {
-            for (part, text) in [Part::Key, Part::Value].into_iter().zip(texts) {
-                if text.is_none() && self.count_if_encoded("--search", record, part, console) {
-                    break;
-                }
-            }
-        }
-        Ok(false)
-    }
-
-    /// True if the record passes the other filters. The value is decoded last, because that is slowest.
-    fn has_fields(
-        &mut self,
-        name: &TopicPartition,
-        record: &Record<'_>,
-        mut decoding: Option<&mut Decoding>,
-        console: &mut Console<'_>,
-    ) -> Result<bool, Undecodable> {
-        if !self.headers.iter_mut().all(|filter| filter.matches(record, [None, None], false)) {
-            return Ok(false);
-        }
-        let has_registry = decoding.as_deref().is_some_and(Decoding::has_registry);
-        let mut decode = |part, console: &mut Console<'_>| match &mut decoding {
-            Some(decoding) => decoding.for_filter(name, record, part, console),
-            None => Ok(None::<Decoded>),
-        };
-        if let Some(filter) = &mut self.key {
-            let integer = || Some(guess_integer(record.key?)?.1);
-            let text = decode(Part::Key, console)?.map(|it| it.json).or_else(integer);
-            if !filter.matches(record, [text.as_deref().map(str::as_bytes), None], false) {
-                if text.is_none() && !has_registry {
-                    self.count_if_encoded("--key", record, Part::Key, console);
-                }
-                return Ok(false);
-            }
-        }
-        if self.conditions.is_empty() {
-            return Ok(true);
-        }
-        let value = decode(Part::Value, console)?;
-        if value.is_none()
-            && !has_registry
-            && self.count_if_encoded("--where", record, Part::Value, console)
-        {
-            return Ok(false);
-        }
-        self.searched += u64::from(record.value.is_some());
-        let json = value.as_ref().map(|it| it.json.as_bytes());
-        let is_protobuf = value.as_ref().is_some_and(|it| it.is_protobuf);
-        Ok(Filter::all_match(&mut self.conditions, record, [None, json], is_protobuf))
-    }
-
-    /// True if this part has a schema id, so that a filter cannot read it without decoding. The gap is
-    /// reported at once, because the command may run until Ctrl-C.
-    fn count_if_encoded(
-        &mut self,
-        option: &str,
-        record: &Record<'_>,
-        part: Part,
+        decoding: Option<&mut Decoding>,
         console: &mut Console<'_>,
     ) -> bool {
-        if part.split_stored(record).is_none() {
-            return false;
+        let has_headers = self.headers.iter_mut().all(|it| it.matches(record, [None, None], false));
+        // A field counts as seen even if its record fails another filter.
+        let seeks_fields = self.conditions.iter().any(Filter::seeks_fields);
+        let Some(decoding) = decoding.filter(|_| has_headers || seeks_fields) else {
+            return has_headers;
+        };
+        let (mut key, mut value) = <(Reading, Reading)>::default();
+        let mut texts = [None, None];
+        if has_headers && (self.key.is_some() || self.search.is_some()) {
+            key = decoding.for_filter(name, record, Part::Key, true);
+            texts[0] = text(&mut key, record.key);
         }
-        self.undecoded += 1;
-        if self.undecoded == 1 {
-            console.gap(&format!(
-                "{option} skips records whose {} is encoded with a schema. Add --decode to search them.",
-                part.name()
-            ));
+        let is_candidate = has_headers && self.has_key(record, texts[0].as_deref());
+        let mut is_match = is_candidate;
+        if seeks_fields || is_candidate && (self.search.is_some() || !self.conditions.is_empty()) {
+            // The value is decoded last, because that is slowest.
+            value = decoding.for_filter(name, record, Part::Value, self.conditions.is_empty());
+            is_match &= self.has_fields(record, &value);
         }
-        true
+        if is_match && let Some(filter) = &mut self.search {
+            texts[1] = text(&mut value, record.value);
+            let texts = texts.each_ref().map(|it| it.as_deref().map(str::as_bytes));
+            is_match = filter.matches(record, texts, false);
+        }
+        if !is_candidate && !matches!(value.attempt, Attempt::Decoded) {
+            value.attempt = Attempt::Skipped;
+        }
+        let place = (&*name.topic, name.partition, record.offset.0);
+        // The gap is reported at once, because the command may run until Ctrl-C.
+        if let Err(reason) = self.undecoded.add(place, &[key.attempt, value.attempt], !is_match)
+            && !std::mem::replace(&mut self.has_reported_outage, true)
+        {
+            console.gap(&format!("The filter cannot search all records. {}", visible(&reason)));
+        }
+        is_match
     }
 
-    /// Reports the records that could not be searched, and the conditions that no record could answer,
-    /// which are usually typing errors. `has_enough` is true if `--max-records` has ended the search.
-    pub fn finish(self, has_enough: bool, console: &mut Console<'_>) {
-        if self.undecoded > 1 {
-            console.gap(&format!("{} records were not searched.", self.undecoded));
+    /// Returns true if `--key` rules out all records with this record's key.
+    pub fn rejects_key(
+        &mut self,
+        name: &TopicPartition,
+        record: &Record<'_>,
+        decoding: Option<&mut Decoding>,
+    ) -> bool {
+        let Some(decoding) = decoding.filter(|_| self.key.is_some()) else { return false };
+        let mut key = decoding.for_filter(name, record, Part::Key, true);
+        // A key that cannot be decoded is left to `accepts`, which reports it.
+        !matches!(key.attempt, Attempt::Poison(_) | Attempt::Unavailable(_))
+            && !self.has_key(record, text(&mut key, record.key).as_deref())
+    }
+
+    fn has_key(&mut self, record: &Record<'_>, text: Option<&str>) -> bool {
+        let shown = [text.map(str::as_bytes), None];
+        self.key.as_mut().is_none_or(|filter| filter.matches(record, shown, false))
+    }
+
+    fn has_fields(&mut self, record: &Record<'_>, value: &Reading) -> bool {
+        if let Some((id, writer)) = &value.schema {
+            self.conditions.iter_mut().for_each(|it| it.add_schema(Some(*id), &writer.schema));
+        }
+        let json = value.decoded.as_ref().map(|it| it.json.as_bytes());
+        let is_protobuf = value.decoded.as_ref().is_some_and(|it| it.is_protobuf);
+        Filter::all_match(&mut self.conditions, record, [None, json], is_protobuf)
+    }
+
+    /// Reports the records that were searched as bytes, and the conditions that no record could answer.
+    /// `topics` are those that the user has named. `has_enough` is true if `--max-records` has ended the
+    /// search, so that later records might have answered.
+    pub fn finish(
+        mut self,
+        topics: &[String],
+        decoding: Option<&mut Decoding>,
+        has_enough: bool,
+        console: &mut Console<'_>,
+    ) {
+        match self.undecoded.remark("searched") {
+            Some(Remark::Doubt(text)) if has_enough => report(&Remark::Note(text), console),
+            remark => remark.iter().for_each(|it| report(it, console)),
         }
         if has_enough {
             return;
         }
-        for text in self.headers.iter().chain(&self.conditions).filter_map(Filter::type_mismatch) {
-            console.gap(&visible(&text));
+        if let Some(decoding) = decoding {
+            let topics = match topics {
+                [] => Vec::from_iter(self.undecoded.decoded_topics()),
+                named => named.iter().map(String::as_str).collect(),
+            };
+            decoding.consult_schemas(&topics, &mut self.conditions);
         }
-        if self.searched == 0 {
-            return;
-        }
-        let unseen = SortedSet::from_iter(self.conditions.iter().flat_map(Filter::unseen));
-        for path in unseen {
-            let is_optional = self.conditions.iter().any(|it| it.tests_existence(&path));
-            let path = visible(&path);
-            let text = format!("None of the searched records has a JSON field named '{path}'.");
-            if is_optional {
-                console.note(&text);
-            } else {
-                console
-                    .gap(&format!("{text} If it is optional, write '{path} and' before its test."));
-            }
+        for filters in [&self.headers, &self.conditions] {
+            Filter::remarks(filters).iter().for_each(|it| report(it, console));
         }
     }
+}
+
+/// Takes a key or value as the web UI shows it, if that is not as it is stored.
+fn text(reading: &mut Reading, stored: Option<&[u8]>) -> Option<String> {
+    reading.decoded.take().map(|it| it.json).or_else(|| Some(guess_integer(stored?)?.1))
 }

@@ -15,6 +15,7 @@ mod filtering;
 pub mod formatter;
 mod input;
 mod kafka3_formatters;
+mod latest;
 mod line_writer;
 pub mod lines;
 mod pacer;

@@ -10,12 +10,15 @@ use ottla_client::producer::NewRecord;
 use ottla_formats::json_lines::add_field;
 use ottla_formats::key_type::KeyType;
 use ottla_formats::schemas::{Part, SchemaHashes};
+use ottla_operations::change::counted;
+use ottla_records::batch::BatchView;
 use ottla_records::record::Record;
 use ottla_types::TopicPartition;
 
 use super::console_format::{Format, OUTPUT_CHUNK_BYTES, PRINT_TURN};
-use super::decoding::{Decoded, Decoding, Undecodable, suggest_decoding};
+use super::decoding::{Decoded, Decoding, Undecodable};
 use super::filtering::Filtering;
+use super::latest::Latest;
 use super::range::Window;
 use super::sorter::Sorter;
 use crate::{Console, Failure};
@@ -32,8 +35,8 @@ pub struct Printer {
     pub hashes: Option<SchemaHashes<'static>>,
     /// If there is one, it gets the output, until [`Self::print_sorted`].
     pub sorter: Option<Sorter>,
-    /// True until the user has been told about `--decode`, if a person is reading raw records.
-    pub suggests_decoding: bool,
+    /// If there is one, it gets the records of the window, until [`Self::print_latest`].
+    pub latest: Option<Latest>,
     skips_errors: bool,
     pub count: i64,
     max_count: i64,
@@ -52,7 +55,7 @@ impl Printer {
             key_type: None,
             hashes: None,
             sorter: None,
-            suggests_decoding: false,
+            latest: None,
             skips_errors,
             count: 0,
             max_count,
@@ -105,50 +108,89 @@ impl Printer {
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
         let (name, mut is_paused) = (fetched.name.clone(), false);
+        if let Some(latest) = &mut self.latest {
+            return fetched.read(|record, batch| {
+                if self.window.as_mut().is_none_or(|window| window.admits(&name, record))
+                    && !(self.filtering.as_mut())
+                        .is_some_and(|it| it.rejects_key(&name, record, self.decoding.as_mut()))
+                {
+                    latest.add(&name, record, batch.header()).map_err(Failure::Message)?;
+                }
+                Ok(true)
+            });
+        }
         fetched.read(|record, batch| {
             if is_paused || self.count >= self.max_count {
                 return Ok(false);
             }
-            let decoded = match self.select(&name, record, console) {
-                Ok(Some(decoded)) => decoded,
-                skipped => {
-                    if let (Err(reason), Some(decoding)) = (skipped, &mut self.decoding) {
-                        decoding.leave_out(reason, console)?;
-                    }
-                    is_paused = pauses();
-                    return Ok(true);
-                }
-            };
-            if self.suggests_decoding && suggest_decoding(record, console.err) {
-                self.suggests_decoding = false;
-            }
-            let mut record = *record;
-            let [key, value] =
-                decoded.each_ref().map(|it| it.as_ref().map(|it| it.json.as_bytes()));
-            (record.key, record.value) = (key.or(record.key), value.or(record.value));
-            if self.decoding.is_some() {
-                // The registry may have been slow.
-                is_paused = pauses();
-            }
-            if let Err(line) = self.format.append(&name, &record, batch, None, &mut self.buffer) {
-                if !self.skips_errors {
-                    return Err(Failure::Message(line));
-                }
-                writeln!(console.err, "{line}")?;
-                // The cause may be a registry that has timed out.
-                is_paused = pauses();
-            }
-            self.add_schemas(&name, &record, &decoded);
-            if let Some(sorter) = &mut self.sorter {
-                let added = sorter.add(&name, record.timestamp, &self.buffer);
-                self.buffer.clear();
-                added.map_err(Failure::Message)?;
-            } else if self.buffer.len() >= OUTPUT_CHUNK_BYTES {
-                self.flush(console.out)?;
-                is_paused = pauses();
-            }
+            let is_admitted = self.window.as_mut().is_none_or(|it| it.admits(&name, record));
+            let may_be_slow =
+                !is_admitted || self.print_one(&name, record, Some(batch), console)?;
+            is_paused = may_be_slow && pauses();
             Ok(true)
         })
+    }
+
+    /// Prints a record if it passes the filters. Returns true if the caller should look at the time, which
+    /// it otherwise does only when the buffer has been written.
+    #[inline(always)]
+    fn print_one(
+        &mut self,
+        name: &TopicPartition,
+        record: &Record<'_>,
+        batch: Option<&BatchView<'_>>,
+        console: &mut Console<'_>,
+    ) -> Result<bool, Failure> {
+        let decoded = match self.select(name, record, console) {
+            Ok(Some(decoded)) => decoded,
+            skipped => {
+                if let (Err(reason), Some(decoding)) = (skipped, &mut self.decoding) {
+                    decoding.leave_out(reason, console)?;
+                }
+                return Ok(true);
+            }
+        };
+        let mut record = *record;
+        let [key, value] = decoded.each_ref().map(|it| it.as_ref().map(|it| it.json.as_bytes()));
+        (record.key, record.value) = (key.or(record.key), value.or(record.value));
+        // The registry may have been slow.
+        let mut may_be_slow = self.decoding.is_some();
+        match batch.map(|batch| self.format.append(name, &record, batch, None, &mut self.buffer)) {
+            Some(Ok(())) => {}
+            Some(Err(line)) if self.skips_errors => {
+                writeln!(console.err, "{line}")?;
+                // The cause may be a registry that has timed out.
+                may_be_slow = true;
+            }
+            Some(Err(line)) => return Err(Failure::Message(line)),
+            None => self.format.append_alone(name, &record, &mut self.buffer),
+        }
+        self.add_schemas(name, &record, &decoded);
+        if let Some(sorter) = &mut self.sorter {
+            let added = sorter.add(name, record.timestamp, &self.buffer);
+            self.buffer.clear();
+            added.map_err(Failure::Message)?;
+        } else if self.buffer.len() >= OUTPUT_CHUNK_BYTES {
+            self.flush(console.out)?;
+            may_be_slow = true;
+        }
+        Ok(may_be_slow)
+    }
+
+    /// Prints the latest record of each key, if it passes the filters.
+    pub fn print_latest(&mut self, console: &mut Console<'_>) -> Result<(), Failure> {
+        let Some(latest) = self.latest.take() else { return Ok(()) };
+        for (name, record) in latest.records() {
+            if !self.wants_more() {
+                break;
+            }
+            self.print_one(name, &record, None, console)?;
+        }
+        self.flush(console.out)?;
+        if latest.keyless > 0 {
+            console.note(&format!("Left out {} without a key.", counted(latest.keyless, "record")));
+        }
+        Ok(())
     }
 
     /// Adds to a line of JSON the types of its decoded parts, and the hashes of the other parts' schemas.
@@ -172,17 +214,15 @@ impl Printer {
 
     /// Returns `None` if the record is not wanted. Otherwise, this counts it, and returns the JSON of its
     /// key and value where they are decoded.
+    #[inline(always)]
     fn select(
         &mut self,
         name: &TopicPartition,
         record: &Record<'_>,
         console: &mut Console<'_>,
     ) -> Result<Option<[Option<Decoded>; 2]>, Undecodable> {
-        if self.window.as_mut().is_some_and(|window| !window.admits(name, record)) {
-            return Ok(None);
-        }
         if let Some(filtering) = &mut self.filtering
-            && !filtering.accepts(name, record, self.decoding.as_mut(), console)?
+            && !filtering.accepts(name, record, self.decoding.as_mut(), console)
         {
             return Ok(None);
         }
@@ -192,12 +232,9 @@ impl Printer {
             Some(Decoded { json, is_protobuf: false, type_name: Some(kind.class().to_owned()) })
         });
         let Some(decoding) = &mut self.decoding else { return Ok(Some([number, None])) };
-        let mut json = |part, is_omitted| match is_omitted {
-            true => Ok(None),
-            false => decoding.json(name, record, part, console),
-        };
-        let key = json(Part::Key, self.format.omits_keys())?.or(number);
-        Ok(Some([key, json(Part::Value, self.format.omits_values())?]))
+        let omitted = [self.format.omits_keys(), self.format.omits_values()];
+        let [key, value] = decoding.for_output(name, record, omitted, console)?;
+        Ok(Some([key.or(number), value]))
     }
 
     /// Prints the earliest records that were held back, or all of them without a `max_count`.

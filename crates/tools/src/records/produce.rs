@@ -11,7 +11,7 @@ use ottla_client::partitioner::KeyHash;
 use ottla_client::producer::{Partitioner, Producer, ProducerSettings};
 use ottla_formats::key_type::KeyType;
 use ottla_formats::reader::{Layout, MAX_EXPANSION, OrderCheck};
-use ottla_formats::schemas::{Encoder, Part};
+use ottla_formats::schemas::{Copier, Encoder, Part};
 use ottla_operations::write::{METADATA_MAX_AGE, OwnPartitions, WriteOptions, WritePlan};
 use ottla_schemas::{Format, Notation};
 use ottla_system::sys::os::terminal::END_OF_INPUT;
@@ -21,8 +21,9 @@ use super::copy_source::Destination;
 use super::input::{InputRules, skipped_note};
 use super::line_writer::{BUFFER_BYTES, LineInput, OnRefusal, Origin, write_lines};
 use super::pacer::Pacer;
-use super::record_sender::{RecordSender, SenderProgress, failure_of_topic};
+use super::record_sender::{DryRun, RecordSender, SenderProgress, failure_of_topic};
 use super::topic_options::{ClusterOptions, key_type, look_up, separator};
+use crate::changes::ChangeOptions;
 use crate::client_config::ClientConfig;
 use crate::client_config::property::Source;
 use crate::schemas::options::{EncodingOptions, Registry, adviser_of_broker};
@@ -64,6 +65,9 @@ pub struct Options {
     /// Write at most this many records per second, evenly spaced.
     #[arg(long, value_name = "N", value_parser = Pacer::parse)]
     rate: Option<Pacer>,
+    /// Read and check the whole input, and print the steps, but change nothing.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     encoding: EncodingOptions,
     /// Read the input in Avro's JSON encoding, in which decimals are written as bytes.
@@ -165,14 +169,18 @@ impl Tool for Options {
             layout: options.layout(),
             detection: sender.input.detection,
             on_refusal: OnRefusal::FailAtEnd,
-            pacer: self.rate,
+            pacer: self.rate.filter(|_| !self.dry_run),
             sender: &mut sender,
         };
         let count = write_lines(producer, input, console)?;
         if let Some(note) = skipped_note(options, sender.input.skipped_lines, sender.has_encoders) {
             console.note(&note);
         }
-        if io::stderr().is_terminal() {
+        if let Some(dry_run) = &sender.dry_run {
+            let schemas = sender.copier.as_ref().map_or(0, Copier::added_count);
+            let changes = ChangeOptions { dry_run: true, json: false };
+            changes.print(&dry_run.steps(topic, schemas), Vec::new(), console)?;
+        } else if io::stderr().is_terminal() {
             let plural = if count == 1 { "" } else { "s" };
             console.note(&format!("Wrote {count} record{plural} to {topic}."));
         }
@@ -278,6 +286,23 @@ impl Options {
         }
     }
 
+    fn producer_settings(&self, config: &mut ClientConfig) -> Result<ProducerSettings, Failure> {
+        let usual = ProducerSettings { buffer_memory: BUFFER_BYTES, ..Default::default() };
+        let mut settings = config.producer(&usual)?;
+        settings.partitioner = partitioner(config, settings.partitioner)?;
+        // A producer id is a change, which read-only settings refuse.
+        settings.is_idempotent &= !self.dry_run;
+        Ok(settings)
+    }
+
+    fn copier(&self, config: &mut ClientConfig) -> Result<Option<Copier>, Failure> {
+        let mut copier = self.encoding.copier(self.topic(), config)?;
+        if let Some(copier) = copier.as_mut().filter(|_| self.dry_run) {
+            copier.restart(true, true);
+        }
+        Ok(copier)
+    }
+
     /// Also returns the most bytes of an item. A missing topic is not created yet.
     fn connect(
         &self,
@@ -289,14 +314,12 @@ impl Options {
         self.refuse_overridden_settings(&properties)?;
         set(&mut properties, "compression.type", self.compression.as_ref());
         let mut config = ClientConfig::new(&properties);
-        let usual = ProducerSettings { buffer_memory: BUFFER_BYTES, ..Default::default() };
-        let mut settings = config.producer(&usual)?;
-        settings.partitioner = partitioner(&config, settings.partitioner)?;
+        let mut settings = self.producer_settings(&mut config)?;
         let max_bytes = settings.max_request_size;
         let encoders = self.encoders(&mut config, console)?;
         let cluster = self.cluster.name(&config)?;
         let adviser = self.encoding.adviser(cluster.is_default(), &mut config);
-        let copier = self.encoding.copier(topic, &mut config)?;
+        let copier = self.copier(&mut config)?;
         let registry = self.encoding.target_registry(&config);
         let registry_config = config.clone();
         let mut client = self.cluster.client(config, "ottla-produce")?;
@@ -307,7 +330,7 @@ impl Options {
             )));
         }
         let (subjects, expects_registry) = self.registry(adviser, &mut client, registry_config);
-        if !cluster.is_default() {
+        if !cluster.is_default() && !self.dry_run {
             console.note(&format!("Writing to {topic} at {cluster}."));
         }
         if is_missing && lookup(&properties, "max.block.ms").is_none() {
@@ -347,6 +370,7 @@ impl Options {
             copier,
             destination: Some(Destination { cluster, topic, registry, names_registry, allowed }),
             order: OrderCheck::default(),
+            dry_run: self.dry_run.then_some(DryRun { creates_topic: is_missing, records: 0 }),
             progress: SenderProgress::default(),
         };
         let expansion =

@@ -248,7 +248,9 @@ impl Plan {
         }
         let mut starts = Offsets::new();
         for (name, log) in &self.logs {
-            if offset < log.start {
+            // Only in a range of offsets does 0 stand for a particular record.
+            let means_start = offset == 0 && self.selection.until_offset.is_none();
+            if offset < log.start && !means_start {
                 let advice = "`--offset start` begins with the oldest record.";
                 console.gap(&format!("{} {advice}", deleted(name, offset, *log)));
             }

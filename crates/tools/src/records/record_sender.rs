@@ -13,6 +13,7 @@ use ottla_formats::reader::{
     Item, JsonRecord, Layout, OrderCheck, Place, ReadError, Unit, container_schema,
 };
 use ottla_formats::schemas::{Copier, Part, SchemaId};
+use ottla_operations::change::counted;
 use ottla_operations::write::{InputRecord, Problem, Refusal, SearchLimit, WriteError, WritePlan};
 use ottla_schemas::Schema;
 use ottla_types::{SortedSet, Timestamp, text_file};
@@ -32,7 +33,7 @@ const CONTAINER_CHOICES: &str = "the input is an Avro container, so say how its 
 /// The search for the keys of `--tombstone` ends here.
 const SEARCH_LIMIT: SearchLimit =
     SearchLimit { records: 50_000_000, time: Duration::from_secs(300) };
-/// Binary keys can look like a new schema id in each record, so only this many ids are compared.
+/// Binary keys can look like a new schema id in each record, so only this many ids are remembered.
 const MAX_KEY_IDS: usize = 1000;
 
 pub struct RecordSender<'s> {
@@ -47,6 +48,29 @@ pub struct RecordSender<'s> {
     pub input: InputRules,
     pub order: OrderCheck,
     pub progress: SenderProgress,
+    /// If this is set, records are checked and counted in place of being sent.
+    pub dry_run: Option<DryRun>,
+}
+
+/// What `ottla produce` would have done without `--dry-run`.
+pub struct DryRun {
+    pub creates_topic: bool,
+    pub records: u64,
+}
+
+impl DryRun {
+    /// Returns a sentence for each change, given the number of schemas that would be registered.
+    pub fn steps(&self, topic: &str, schemas: usize) -> Vec<String> {
+        let mut steps = Vec::new();
+        if schemas > 0 {
+            steps.push(format!("Register {}.", counted(schemas as u64, "schema")));
+        }
+        if self.creates_topic {
+            steps.push(format!("Create the topic {topic}."));
+        }
+        steps.push(format!("Write {} to {topic}.", counted(self.records, "record")));
+        steps
+    }
 }
 
 /// How far a [`RecordSender`] has come.
@@ -221,7 +245,7 @@ impl ItemSender for RecordSender<'_> {
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
         let is_plain = matches!(self.options.layout(), Layout::Lines | Layout::CrLines);
-        if has_ended || is_plain && !self.has_encoders {
+        if self.dry_run.is_none() && (has_ended || is_plain && !self.has_encoders) {
             self.plan.open(producer).map_err(|error| failure_of_topic(error, self.topic))?;
             self.report_choices(console);
         }
@@ -388,12 +412,14 @@ impl<'s> RecordSender<'s> {
             .headers
             .extend(headers.map(|(name, it)| (name.as_bytes(), Some(it.as_bytes()))));
         let origin = input.source_topic();
+        if self.progress.key_ids.len() >= MAX_KEY_IDS {
+            self.progress.key_ids = SortedSet::new();
+        }
         if let Some(copier) = &self.copier
             && step.checks
             // An id in a header leaves the bytes of the key as they are.
             && Part::Key.id_header(&input.record).is_none()
             && let Some((id, _)) = Part::Key.split(&input.record)
-            && self.progress.key_ids.len() < MAX_KEY_IDS
             && self.progress.key_ids.insert(id)
             && copier.changes_ids(origin.unwrap_or(self.topic), &input.record, &[Part::Key])
         {
@@ -405,7 +431,13 @@ impl<'s> RecordSender<'s> {
             if let Some(copier) = &mut self.copier {
                 copier.rewrite(origin, &mut input.record, &mut copied).map_err(step.refuse())?;
             }
-            let sent = self.plan.send(producer, &input, step.place.number);
+            let sent = match &mut self.dry_run {
+                Some(dry_run) => {
+                    dry_run.records += 1;
+                    self.plan.place(producer, &input, &mut Default::default()).map(drop)
+                }
+                None => self.plan.send(producer, &input, step.place.number),
+            };
             self.report_choices(console);
             sent
         } else {

@@ -6,6 +6,8 @@ use ottla_formats::escape::{append_visible, visible};
 use ottla_records::record::Record;
 use ottla_types::TopicPartition;
 
+use crate::foreign_options::format_code;
+
 /// Appends a format string of kcat's `-f`; `field` appends what a letter after `%` stands for.
 fn expand(mut rest: &[u8], out: &mut Vec<u8>, field: impl Fn(u8, &mut Vec<u8>)) -> Option<()> {
     let digit = |byte: &u8| char::from(*byte).to_digit(16).map(|digit| digit as u8);
@@ -27,9 +29,20 @@ fn expand(mut rest: &[u8], out: &mut Vec<u8>, field: impl Fn(u8, &mut Vec<u8>)) 
     Some(())
 }
 
-pub fn template(text: &str) -> Result<String, &'static str> {
-    let checked = expand(text.as_bytes(), &mut Vec::new(), |_, _| {});
-    checked.map(|()| text.into()).ok_or(r"it has a % or \ that --help does not list")
+/// Checks the value of `--format`.
+pub fn template(text: &str) -> Result<String, String> {
+    if text == "json" {
+        return Err("for JSON, use --json".into());
+    }
+    if expand(text.as_bytes(), &mut Vec::new(), |_, _| {}).is_some() {
+        return Ok(text.into());
+    }
+    let plain = text.replace("%%", "");
+    let mut letters = plain.split('%').skip(1).filter_map(|it| it.chars().next());
+    Err(match letters.find_map(|letter| Some((letter, format_code(letter)?))) {
+        Some((letter, ours)) => format!("instead of %{letter}, write {ours}"),
+        None => r"it has a % or \ that --help does not list".into(),
+    })
 }
 
 pub struct TextFormat {

@@ -63,7 +63,14 @@ impl RegistryOption {
         self.client_within(config, UsualPort::EvenWithoutResponse, TIMEOUT)
     }
 
-    /// Does the same for a command that changes the registry, or writes its ids into records.
+    /// Does the same for a command that may never meet a schema id. Unusable settings fail only its calls.
+    pub fn client_if_needed(&self, config: &mut ClientConfig) -> Registry {
+        self.client(config).unwrap_or_else(|failure| {
+            Registry::found_later(Box::new(move || Err(failure.to_string())), TIMEOUT)
+        })
+    }
+
+    /// Returns that registry for a command that changes it, or writes its ids into records.
     pub fn client_of_writer(&self, config: &mut ClientConfig) -> Result<Registry, Failure> {
         self.client_within(config, UsualPort::AfterResponse, TIMEOUT)
     }

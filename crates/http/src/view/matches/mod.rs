@@ -15,6 +15,7 @@ use ottla_diagnostics::report::{Condition, Inspector};
 use ottla_security::Principal;
 use ottla_system::sys::clock::{sleep, within};
 use ottla_system::sys::tasks;
+use serde::Serialize;
 
 pub use self::record::{TopicHeader, TopicRecord};
 use self::search::{Progress, Search};
@@ -26,8 +27,17 @@ pub const MAX_CALLS: usize = 32;
 /// Pause before a step is repeated, as after a change of leaders.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
+/// The result of a call.
+#[derive(Debug, Serialize)]
+pub struct Matches {
+    /// The records, ordered by partition and offset.
+    pub records: Vec<TopicRecord>,
+    /// Sentences that explain the result, such as that no record has a field. The libraries print them.
+    pub notes: Vec<String>,
+}
+
 impl View {
-    /// Returns the matches, ordered by partition and offset, once there are enough of them.
+    /// Returns the matches once there are enough of them.
     pub(crate) async fn matches(
         &self,
         broker: &Arc<Started>,
@@ -35,7 +45,7 @@ impl View {
         inspector: &Inspector<'_>,
         query: MatchQuery,
         timeout: Duration,
-    ) -> Result<Vec<TopicRecord>, Refusal> {
+    ) -> Result<Matches, Refusal> {
         let _call = self.searches.try_acquire().map_err(|_| {
             let reason = format!("This node is reading records for {MAX_CALLS} calls already.");
             Refusal::new(StatusCode::TOO_MANY_REQUESTS, reason)
@@ -93,7 +103,7 @@ pub async fn read_matches(
     inspector: &Inspector<'_>,
     query: MatchQuery,
     timeout: Duration,
-) -> Result<Vec<TopicRecord>, String> {
+) -> Result<Matches, String> {
     let login = access::super_users(&broker.parts.config.current()).next().map(|(kind, name)| {
         Principal { kind: kind.to_owned().into(), ..Principal::user(name.to_owned()) }
     });

@@ -9,8 +9,8 @@ use ottla_client::offsets::{LogOffsets, log_offsets};
 use ottla_client::{Client, ClientError, transactions};
 use ottla_diagnostics::report::records::Mark;
 use ottla_formats::escape::visible;
-use ottla_formats::filter::{Filter, FilterQuery};
-use ottla_formats::schemas::Part;
+use ottla_formats::filter::undecoded::Undecoded;
+use ottla_formats::filter::{Filter, FilterQuery, Remark};
 use ottla_groups::Quoted;
 use ottla_metadata::cluster::Topic;
 use ottla_protocol::messages::list_transactions_request::ListTransactionsRequest;
@@ -19,7 +19,7 @@ use ottla_records::record::Record;
 use ottla_security::acl::{Operation, ResourceType};
 use ottla_types::{Sort as _, SortedMap, SortedSet, TopicId, TopicPartition};
 
-use super::TopicRecord;
+use super::{Matches, TopicRecord};
 use crate::report::MatchQuery;
 use crate::view::records::{PATIENCE, Reader, each_record};
 use crate::view::row::{RowMaker, RowQuery};
@@ -57,7 +57,7 @@ pub struct Search {
     misses: VecDeque<i64>,
     /// The last records that did not match, as a timeout shows them.
     miss_lines: VecDeque<String>,
-    has_seen_values: bool,
+    undecoded: Undecoded,
     /// The transactions that were completing at every look since the ends were last taken.
     completing: Option<SortedSet<String>>,
 }
@@ -119,14 +119,18 @@ impl Search {
             miss_count: 0,
             misses: VecDeque::new(),
             miss_lines: VecDeque::new(),
-            has_seen_values: false,
+            undecoded: Undecoded::default(),
             completing: None,
         })
     }
 
-    pub fn into_matches(mut self) -> Vec<TopicRecord> {
+    pub fn into_matches(mut self) -> Matches {
         self.matches.order_by_key(|it| (it.partition, it.offset));
-        self.matches
+        let notes = self.remarks().into_iter().filter_map(|it| match it {
+            Remark::Note(text) => Some(visible(&text)),
+            Remark::Doubt(_) => None,
+        });
+        Matches { notes: notes.collect(), records: self.matches }
     }
 
     /// Reads on for a limited time.
@@ -174,17 +178,17 @@ impl Search {
         }
     }
 
-    /// Returns a sentence about a condition that no record could answer.
+    fn remarks(&self) -> Vec<Remark> {
+        let conditions = Filter::remarks(std::slice::from_ref(&self.filter));
+        self.undecoded.remark("searched").into_iter().chain(conditions).collect()
+    }
+
+    /// Returns a sentence about the first reason not to trust the result.
     fn doubt(&self) -> Option<String> {
-        let mut unseen = self.filter.unseen().into_iter();
-        let required = unseen.find(|it| self.has_seen_values && !self.filter.tests_existence(it));
-        let missing = required.map(|path| {
-            format!(
-                "None of the searched records has a JSON field named '{path}'. If it is optional, \
-                 write '{path} and' before its test."
-            )
-        });
-        self.filter.type_mismatch().or(missing).map(|it| visible(&it))
+        self.remarks().into_iter().find_map(|it| match it {
+            Remark::Doubt(text) => Some(visible(&text)),
+            Remark::Note(_) => None,
+        })
     }
 
     /// Returns the lines that come before the report.
@@ -201,7 +205,8 @@ impl Search {
         let mut lines = vec![format!(
             "Timed out after {seconds} s waiting until topic {topic} {goal}: {reason}."
         )];
-        lines.extend(self.doubt());
+        let remarks = self.remarks().into_iter();
+        lines.extend(remarks.map(|(Remark::Note(text) | Remark::Doubt(text))| visible(&text)));
         lines.extend(match (self.miss_count, self.miss_lines.len() as u64) {
             (0, _) => None,
             (all, shown) if all == shown => Some("These records did not match:".to_owned()),
@@ -215,7 +220,7 @@ impl Search {
         if self.has_read_all() {
             self.find_ends(source, topic)?;
         }
-        if self.has_read_all() {
+        if self.has_read_all() && !self.filter.needs_subject() {
             return Ok(());
         }
         let rows = RowQuery::default();
@@ -226,7 +231,10 @@ impl Search {
         }
         // The filter outlives the step, because it remembers which fields the records had.
         std::mem::swap(&mut self.filter, &mut reader.rows.filter);
-        let result = self.read_ranges(&mut reader);
+        let result = if self.has_read_all() { Ok(()) } else { self.read_ranges(&mut reader) };
+        if self.has_read_all() {
+            reader.rows.consult_schema();
+        }
         std::mem::swap(&mut self.filter, &mut reader.rows.filter);
         result
     }
@@ -327,12 +335,14 @@ impl Search {
         record: &Record<'_>,
         rows: &mut RowMaker<'_, '_>,
     ) -> Result<(), String> {
-        self.has_seen_values |= record.value.is_some();
         let is_match = rows.matches(record);
+        rows.undecoded = None;
+        if !rows.filter.is_empty() {
+            let place = (self.query.topic.as_str(), partition, record.offset.0);
+            let counted = self.undecoded.add(place, &rows.attempts, !is_match);
+            counted.map_err(|text| format!("the filter needs a schema. {text}"))?;
+        }
         if !is_match {
-            if rows.undecoded.take().is_some() || rows.decoder.is_none() {
-                self.require_searchable(record, rows)?;
-            }
             self.miss_count += 1;
             push_bounded(&mut self.misses, record.offset.0);
             return Ok(());
@@ -346,32 +356,6 @@ impl Search {
                  with a filter or a mark",
                 MAX_BYTES >> 20
             ));
-        }
-        Ok(())
-    }
-
-    /// Fails if a filter looks at a part of the record that names a schema and cannot be decoded.
-    fn require_searchable(
-        &self,
-        record: &Record<'_>,
-        rows: &mut RowMaker<'_, '_>,
-    ) -> Result<(), String> {
-        let MatchQuery { key, condition, search, .. } = &self.query;
-        for (index, (part, filter)) in
-            [(Part::Key, key), (Part::Value, condition)].iter().enumerate()
-        {
-            if (filter.is_some() || search.is_some()) && part.split_stored(record).is_some() {
-                let (texts, _) = rows.texts(record);
-                let cause = rows.undecoded.take();
-                if texts[index].is_none() {
-                    return Err(format!(
-                        "the filter cannot search the {} at offset {}, which names a schema: {}",
-                        part.name(),
-                        record.offset,
-                        cause.as_deref().unwrap_or("the broker has no schema registry")
-                    ));
-                }
-            }
         }
         Ok(())
     }
@@ -428,7 +412,7 @@ fn each_committed(
             unanswerable(format!(
                 "Cannot return the records of {}: {}.",
                 fetched.name,
-                visible(&reason)
+                visible(reason.trim_end_matches('.'))
             ))
         })?;
     }

@@ -30,8 +30,8 @@ export class RecordList {
   undecoded = '';
   /** @type {string} */
   failure;
-  // The fields of the filter that no record has had.
-  /** @type {string[]} */
+  // The fields of the filter that no record has had, each with the reason if it is likely mistyped.
+  /** @type {{ path: string, typo: string | null }[]} */
   unseen;
   /** @type {Values} */
   query = {};
@@ -153,7 +153,7 @@ export class RecordList {
         this.searched += this.page.searched;
         this.undecoded ||= this.page.undecoded;
         const { unseen = [] } = this.page;
-        this.unseen = [...new Set(this.unseen ?? unseen)].filter(path => unseen.includes(path));
+        this.unseen = (this.unseen ?? unseen).flatMap(({ path, typo }) => unseen.filter(it => it.path === path).slice(0, 1).map(it => ({ path, typo: typo ?? it.typo })));
         this.add(this.page.records);
         this.report();
         if (!this.page.more || this.rows.length >= MOST) this.caughtUp.resolve();
@@ -177,6 +177,7 @@ export class RecordList {
     const { isFiltered } = this;
     const found = this.rows.length ? count(this.rows.length, 'record') : isBusy || more ? 'Nothing found yet' : isFiltered ? 'No record matches' : 'No records';
     const searched = isFiltered ? `, searched ${number(this.searched)}${left ? ` of ${number(this.searched + left)}` : ''}` : '';
+    const typo = this.unseen?.find(it => it.typo)?.typo;
     const onclick = () => {
       if (isBusy) this.stop();
       else this.read();
@@ -187,7 +188,8 @@ export class RecordList {
       isBusy && isFiltered && left > 0 && element('progress', { value: this.searched, max: this.searched + left, 'aria-label': 'Searched' }),
       this.page && quiet(this.isLive && isBusy && !this.rows.length ? 'Waiting for new records.' : `${found}${searched}.`,
         this.query.sort && more && ' Only the loaded records are sorted.', !this.rows.length && !isFiltered && !isBusy && this.asked.from === 'newest' && ' Click “Produce” to write one.'),
-      !isBusy && this.searched > 0 && (this.unseen.length > 0 ? problem(`None of these records has a field named “${this.unseen.join('” or “')}”. Write a condition as in customer.city=Oslo.`)
+      !isBusy && this.searched > 0 && (typo ? problem(typo)
+        : this.unseen.length > 0 ? quiet(`None of these records has a field named “${[...new Set(this.unseen.map(it => it.path))].join('” or “')}”.`)
         : condition && quiet('The filter was read as ', element('code', {}, condition), '.', !this.rows.length && ' It compares whole values, and case counts; “Search” finds parts.')),
       !isBusy && !this.rows.length && mismatch && problem(mismatch),
       this.asked.offset && anchor(`${link('topics', this.form.topic)}?${encoded({ partition: this.asked.partition, from: 'offset', at: this.asked.offset })}`, 'Show records from this offset'),

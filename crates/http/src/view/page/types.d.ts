@@ -71,7 +71,7 @@ type Responses = {
   group: Group;
   'reset-offsets': { partitions: { topic: string; index: number; old: number; new: number }[] };
   record: TopicRecord;
-  records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; condition?: string; mismatch?: string; unseen?: string[] };
+  records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; condition?: string; mismatch?: string; unseen?: { path: string; typo: string | null }[] };
   count: Step & { origins: Origin[]; condition?: string };
   export: Step & { text: string };
   sample: { sample: string };

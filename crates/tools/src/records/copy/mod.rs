@@ -7,18 +7,18 @@ use ottla_client::Client;
 use ottla_client::consumer::{FetchSettings, Loss, Reset};
 use ottla_client::producer::{Partitioner, ProducerSettings};
 use ottla_formats::reader::check_partition;
-use ottla_formats::schemas::{Copier, Decoder, Part};
+use ottla_formats::schemas::{Copier, Part};
+use ottla_operations::change::counted;
 use ottla_operations::copy::{
     CopyOptions, CopyOutcome, CopyPlan, CopySource, CopyTarget, Observer, Registries,
 };
 use ottla_operations::write::{OwnPartitions, WriteOptions};
 use ottla_records::record::Record;
-use ottla_schemas::Notation;
 use ottla_types::TopicPartition;
 
-use self::report::{Report, counted};
+use self::report::Report;
 use super::consume::{MAX_LAST, offset, time};
-use super::decoding::{Decoding, Policy};
+use super::decoding::Decoding;
 use super::filtering::{FilterOptions, Filtering};
 use super::line_writer::BUFFER_BYTES;
 use super::produce::partitioner;
@@ -62,8 +62,8 @@ pub struct Options {
     /// Start at this offset in each partition.
     #[arg(short, long, group = "from", value_parser = offset, allow_negative_numbers = true)]
     offset: Option<String>,
-    /// Copy only records from this time on: 10m, 2h30m or 7d ago, 2026-01-31T12:00Z, or
-    /// milliseconds since 1970.
+    /// Copy only records from this time on: 10m, 2h30m or 7d ago, 2026-01-31 (in UTC),
+    /// 2026-01-31T12:00Z, or milliseconds since 1970.
     #[arg(long, group = "from", value_name = "TIME", value_parser = time)]
     since: Option<i64>,
     /// Copy only the last N records of each partition.
@@ -155,13 +155,7 @@ impl Observer for Selector<'_, '_> {
             return false;
         }
         let Some((filtering, decoding)) = &mut self.filtering else { return true };
-        filtering.accepts(name, record, Some(decoding), self.console).unwrap_or_else(
-            |undecodable| {
-                // Outside a group, this only reports a gap.
-                let _ = decoding.leave_out(undecodable, self.console);
-                false
-            },
-        )
+        filtering.accepts(name, record, Some(decoding), self.console)
     }
 
     fn progress(&mut self, copied: u64, left: u64) {
@@ -171,9 +165,9 @@ impl Observer for Selector<'_, '_> {
 
 impl Selector<'_, '_> {
     /// Reports the records that the filters could not judge, and fields that are likely mistyped.
-    fn finish_filters(&mut self) -> Result<(), Failure> {
-        let Some((filtering, decoding)) = self.filtering.take() else { return Ok(()) };
-        filtering.finish(false, self.console);
+    fn finish_filters(&mut self, topic: &str) -> Result<(), Failure> {
+        let Some((filtering, mut decoding)) = self.filtering.take() else { return Ok(()) };
+        filtering.finish(&[topic.to_owned()], Some(&mut decoding), false, self.console);
         decoding.finish(self.console)
     }
 }
@@ -215,7 +209,7 @@ impl Tool for Options {
             Failure::Message(format!("{} Nothing was copied.", report.reason(error)))
         })?;
         if plan.has_read_all() {
-            selector.finish_filters()?;
+            selector.finish_filters(&self.source.topic)?;
         }
         // A second, complete run would repeat what this one copies.
         if selector.console.has_failed {
@@ -223,7 +217,11 @@ impl Tool for Options {
         }
         let outcome = plan.run(&mut selector);
         self.report_gaps(&outcome, &gaps_at_end, &mut selector);
-        let filtered = if outcome.error.is_none() { selector.finish_filters() } else { Ok(()) };
+        let filtered = if outcome.error.is_none() {
+            selector.finish_filters(&self.source.topic)
+        } else {
+            Ok(())
+        };
         drop(selector);
         report.print(outcome, console).and(filtered)
     }
@@ -362,12 +360,9 @@ impl Options {
         }))
     }
 
-    /// Filters see records as the web UI shows them. One that cannot be decoded is judged by its bytes.
     fn decoding(&self, from: &mut Connected) -> Result<Decoding, Failure> {
         let registry = self.registry.client(&mut from.config)?;
-        let decoder = Decoder::new(registry, "", from.client.clock().clone());
-        let policy = Policy::Partial { is_in_group: false };
-        Ok(Decoding::new(Some(decoder), Vec::new(), Notation::WithDefaults, policy))
+        Ok(Decoding::new(registry, &from.client, from.config.clone()))
     }
 
     fn report_gaps(

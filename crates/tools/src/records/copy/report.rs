@@ -3,6 +3,7 @@
 use ottla_formats::escape::{append_json, visible};
 use ottla_formats::placement::CopyPlacement;
 use ottla_formats::schemas::RegistryError;
+use ottla_operations::change::counted;
 use ottla_operations::copy::{CopyError, CopyOutcome, RecordPlace};
 use ottla_operations::write::{Choice, Problem, Refusal};
 use serde_json::Value;
@@ -16,15 +17,6 @@ pub(super) struct Report<'r> {
     pub options: &'r Options,
     /// The settings name a partitioner, so the plan has chosen no hash.
     pub has_partitioner: bool,
-}
-
-/// Returns a number with its noun, as in "1,204 records".
-pub(super) fn counted(count: u64, noun: &str) -> String {
-    let mut text = count.to_string();
-    for at in (1..text.len()).rev().skip(2).step_by(3) {
-        text.insert(at, ',');
-    }
-    format!("{text} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 impl Report<'_> {
@@ -53,7 +45,7 @@ impl Report<'_> {
         match self.options.json {
             true => {
                 let is_complete = failure.is_none() && !console.has_failed;
-                append_json(&format!("{:#}\n", self.json(&outcome, is_complete)), &mut text);
+                append_json(&format!("{}\n", self.json(&outcome, is_complete)), &mut text);
             }
             // The message of the failure says what was done.
             false if failure.is_some() => {}
@@ -102,11 +94,29 @@ impl Report<'_> {
         }
     }
 
+    /// Returns a sentence for each change, in the order in which they are made.
+    fn steps(&self, outcome: &CopyOutcome) -> Vec<String> {
+        let Options { source, target, .. } = self.options;
+        let mut steps = Vec::new();
+        if outcome.registered_schemas > 0 {
+            let schemas = counted(outcome.registered_schemas as u64, "schema");
+            steps.push(format!("Register {schemas}."));
+        }
+        if let Some(count) = outcome.created_partitions {
+            let partitions = counted(count.unsigned_abs().into(), "partition");
+            steps.push(format!("Create the topic {target} with {partitions}."));
+        }
+        let records = counted(outcome.copied, "record");
+        steps.push(format!("Copy {records} from {source} to {target}."));
+        steps
+    }
+
     fn json(&self, outcome: &CopyOutcome, is_complete: bool) -> Value {
         object(vec![
+            ("dry_run", self.options.dry_run.into()),
+            ("steps", self.steps(outcome).into()),
             ("source", self.options.source.to_string().into()),
             ("target", self.options.target.to_string().into()),
-            ("dry_run", self.options.dry_run.into()),
             ("complete", is_complete.into()),
             ("records", outcome.copied.into()),
             ("created_partitions", outcome.created_partitions.into()),
@@ -168,6 +178,11 @@ impl Report<'_> {
                  with a wrong schema. To copy {0}s unchanged, add --raw {0}",
                 part.name()
             ),
+            CopyError::UnknownIds(part, id) => format!(
+                "The {0}s begin like schema ids, such as {id}, but the source's registry has none of them. \
+                 Check that it is the right registry. If the {0}s have no schema, add --raw {0}",
+                part.name()
+            ),
             CopyError::Registry(part, error) => {
                 let advice = match error {
                     RegistryError::Refused { status: 409, .. } => {
@@ -210,18 +225,5 @@ impl Report<'_> {
             }
             _ => String::new(),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn numbers_have_groups_of_three_digits() {
-        let texts = [1, 999, 1204, 100_000, 1_000_000].map(|count| counted(count, "record"));
-        let expected =
-            ["1 record", "999 records", "1,204 records", "100,000 records", "1,000,000 records"];
-        assert_eq!(texts, expected);
     }
 }

@@ -141,7 +141,9 @@ public final class OttlaBroker implements Faults, Waits, AutoCloseable {
         RecordQuery marked = query.isInThisTest ? marks.ofTest(query.parameters.get("topic")).map(query::after).orElse(query) : query;
         String path = marked.parameters.entrySet().stream().map(each -> each.getKey() + "=" + encode(each.getValue()))
                 .collect(Collectors.joining("&", "matches?", ""));
-        return window.await(path, query.timeout).getArray("records").stream().map(JsonObject.class::cast).map(TopicRecord::parse).toList();
+        JsonObject response = window.await(path, query.timeout);
+        response.getArray("notes").forEach(note -> System.getLogger("ottla").log(System.Logger.Level.INFO, note.toString()));
+        return response.getArray("records").stream().map(JsonObject.class::cast).map(TopicRecord::parse).toList();
     }
 
     @Override
