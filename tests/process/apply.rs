@@ -54,10 +54,62 @@ fn apply_adds_what_is_new_and_then_nothing() {
     let (out, errors) = project.run("--seed=seed --override=log.retention.hours=1", &script);
     let expected = "Register version 1 of bills-value.\nRegister version 2 of users-value.\n\
                     Set retention.ms of users to -1.\n\
-                    Create topic bills with 2 partitions, retention.ms=-1 and 1 record.\n\
+                    Create topic bills with 2 partitions and 1 record.\n\
                     []\n7\n{\"name\":\"Ada\"}\n";
     assert_eq!(out, expected);
-    assert!(errors.contains("Made 4 changes.") && errors.contains("up to date"), "{errors}");
+    let last = "The topics, configs and schemas are up to date. \
+                The records of bills, users were only counted, not compared.";
+    assert!(errors.contains("Made 4 changes.") && errors.contains(last), "{errors}");
+}
+
+#[test]
+fn only_a_seeded_broker_keeps_the_applied_records_whatever_their_retention_is() {
+    let project = project();
+    project.write("old/topics.txt", "own 1 retention.ms=1000\nusual 1");
+    for topic in ["own", "usual"] {
+        let record = r#"{"value": "old", "timestamp": "2020-01-01T00:00:00Z"}"#;
+        project.write(&format!("old/records/{topic}.jsonl"), record);
+    }
+    // An application declares its topics with Kafka's default retention.
+    let script =
+        "$o apply old >&2; $o apply old --json; $o topics alter usual --config retention.ms=7d >&2
+                  $o faults run-retention >&2; $o consume own -e; $o consume usual -e";
+    assert_eq!(project.run("--seed=seed", script).0, "[]\nold\nold\n");
+    let (out, errors) = project.run("", "$o apply old --dry-run || echo code $?");
+    assert!(
+        out.ends_with("usual with 1 partition, retention.ms=-1 and 1 record.\ncode 1\n"),
+        "{out}"
+    );
+    assert!(errors.contains("--allow data-loss"), "{errors}");
+}
+
+#[test]
+fn runs_at_once_all_succeed_and_load_each_record_once() {
+    let project = project();
+    add_large_topic(&project);
+    project.write("seed/topics.txt", "users 1\na 2\nb 1\nplain 1\ngrown 3");
+    let script = r#"$o topics create grown --partitions 1 >&2
+                    for run in 1 2 3; do
+                        { $o apply seed >&2; for t in a b users; do $o consume $t -e | wc -l; done; } > $run &
+                        pids="$pids $!"
+                    done
+                    for pid in $pids; do wait $pid; done; cat 1 2 3"#;
+    let (out, _) = project.run("--schema-registry", script);
+    assert_eq!(Vec::from_iter(out.split_whitespace()), ["30000", "1", "1"].repeat(3));
+}
+
+#[test]
+fn apply_waits_for_a_quota_of_partitions() {
+    let project = Project::new();
+    project.write("seed/topics.txt", "a 12\nb 12\nc 13\nd 12\ngrown 12");
+    for topic in ["a", "b", "c"] {
+        project.write(&format!("seed/records/{topic}.jsonl"), r#"{"value": "r"}"#);
+    }
+    let script = "{ $o topics create grown --partitions 1
+                    $o configs --alter --client-defaults --add-config controller_mutation_rate=20 --bootstrap-server $OTTLA_BOOTSTRAP_SERVER
+                    $o apply seed; } >&2
+                  $o apply seed --json; $o consume c -e";
+    assert_eq!(project.run("--override=controller.quota.window.num=1", script).0, "[]\nr\n");
 }
 
 #[test]
@@ -76,7 +128,6 @@ fn one_impossible_or_risky_step_prevents_all() {
         ("users", "schemas/users-value.avsc", &schema(&["name", "city"]), "city"),
         ("x 1", "records/x.jsonl", r#"{"value": 1, "partition": 1}"#, "x.jsonl, line 1"),
         ("x 1 max.message.bytes=1000", "records/x.jsonl", &large, "max.message.bytes"),
-        ("x 1 retention.ms=1000", "records/x.jsonl", old, "--allow data-loss"),
         ("x 1 retention.bytes=1KiB", "records/x.jsonl", &large, "--allow data-loss"),
         ("wide", "records/wide.jsonl", "{\"value\": 1}\n{", "wide.jsonl, line 2"),
         ("locked", "schemas/locked-value.avsc", r#""int""#, "is in mode READONLY"),
@@ -272,14 +323,17 @@ fn a_second_run_recognizes_an_interrupted_load() {
                   $o apply seed -X client.id=slow -X max.request.size=20000 >&2 & pid=$!
                   until $o topics list | grep -qx a; do kill -0 $pid; done
                   kill -9 $pid; wait $pid || $o topics list
-                  $o apply seed 2>&1 || echo code $?
+                  $o apply seed -X default.api.timeout.ms=1000 2>&1 || echo code $?
                   $o topics delete a >&2; $o apply seed >&2; $o apply seed 2>&1
                   $o topics describe a | grep -c file.delete || true";
     let (out, _) = project.run("--schema-registry", script);
     let end =
         "of the 30000 records of a. Run `ottla topics delete a`, and apply the folder again.\n";
     assert!(out.starts_with("_schemas\na\nComparing") && out.contains(end), "{out}");
-    assert!(out.contains("changed.\ncode 1\n") && out.ends_with("up to date.\n0\n"), "{out}");
+    assert!(
+        out.contains("changed.\ncode 1\n") && out.contains("up to date.") && out.ends_with("\n0\n"),
+        "{out}"
+    );
 }
 
 #[test]

@@ -8,7 +8,7 @@ use ottla_protocol::{ErrorCode, Str};
 use crate::plan::Mode;
 
 /// A change fails if the controller's quota has let nothing through for this long.
-const MAX_QUOTA_WAIT: Duration = Duration::from_secs(600);
+pub const MAX_QUOTA_WAIT: Duration = Duration::from_secs(600);
 /// The shortest pause before a throttled change is repeated.
 const MIN_QUOTA_PAUSE: Duration = Duration::from_millis(100);
 

@@ -9,11 +9,13 @@
 //! |---|---|
 //! | write records to a topic | [`mod@write`] |
 //! | copy records from one topic to another | [`copy`] |
+//! | bring a cluster up to a seed folder | [`apply`] |
 //! | create, change, empty or delete topics | [`topics`] |
 //! | read or change configs | [`configs`] |
 //! | manage SCRAM users, ACLs or quotas | [`users`], [`acls`], [`quotas`] |
 
 pub mod acls;
+pub mod apply;
 mod batches;
 pub mod change;
 pub mod configs;

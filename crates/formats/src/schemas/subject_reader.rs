@@ -35,7 +35,16 @@ fn get_for_each(
 
 /// Returns the settings of each subject or context, in the order of `scopes`.
 pub fn configs(listing: &Listing<'_>, scopes: &[&str]) -> Vec<Lines> {
-    let responses = get_for_each(listing, scopes, "/config", "");
+    configs_with(listing, scopes, "")
+}
+
+/// Returns the settings that apply to each subject or context, also those that it inherits.
+pub fn effective_configs(listing: &Listing<'_>, scopes: &[&str]) -> Vec<Lines> {
+    configs_with(listing, scopes, "?defaultToGlobal=true")
+}
+
+fn configs_with(listing: &Listing<'_>, scopes: &[&str], query: &str) -> Vec<Lines> {
+    let responses = get_for_each(listing, scopes, "/config", query);
     scopes.iter().zip(responses).map(|(scope, response)| config(scope, response)).collect()
 }
 

@@ -1,6 +1,7 @@
 //! CreateTopics: the controller decides; the response has the settings of the new topics.
 
 use ottla_broker::events::{Event, RefusedSettings};
+use ottla_config::seed::suspends_retention;
 use ottla_config::{Config, keys};
 use ottla_metadata::cluster;
 use ottla_metadata::controller::seed::{REHEARSAL_TAG, data_topics};
@@ -176,8 +177,11 @@ fn answer(
     let entries = topic_entries(&created.settings, config).into_iter();
     let shown = entries.map(|entry| CreatableTopicConfigs {
         config_source: entry.source().code(),
-        // Settings of the topic are returned as they were written.
+        // Settings of the topic are returned as they were written, if they are in effect.
         value: match created.settings.get(entry.name.as_str()) {
+            _ if entry.name == "retention.ms" && suspends_retention(&created.settings) => {
+                entry.value.map(Into::into)
+            }
             Some(own) if !entry.is_sensitive => Some(own.into()),
             _ => entry.value.map(Into::into),
         },

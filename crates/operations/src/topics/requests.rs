@@ -4,6 +4,7 @@
 //! waits until the brokers show it.
 
 use ottla_client::{Client, ClientError};
+use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
 };
@@ -35,6 +36,10 @@ pub struct CreatedTopic {
     pub replication_factor: Option<i16>,
     /// The values that are in effect, as far as the user may read them.
     pub configs: SortedMap<String, String>,
+    /// The values as the broker has reported them. Some brokers report only their defaults.
+    pub reported: SortedMap<String, String>,
+    /// True if the quota has held back a preview. The topic is then valid, but the broker reports nothing.
+    pub is_throttled: bool,
 }
 
 impl CreatedTopic {
@@ -42,7 +47,8 @@ impl CreatedTopic {
         let configs = told.configs.iter().flatten();
         let configs =
             configs.filter_map(|it| Some((it.name.to_string(), it.value.as_deref()?.to_owned())));
-        let mut configs = SortedMap::from_iter(configs);
+        let reported = SortedMap::from_iter(configs);
+        let mut configs = reported.clone();
         configs.extend(wanted.configs.clone());
         Self {
             partitions: Some(told.num_partitions).filter(|it| *it > 0).or(wanted.partitions),
@@ -50,7 +56,14 @@ impl CreatedTopic {
                 .filter(|it| *it > 0)
                 .or(wanted.replication_factor),
             configs,
+            reported,
+            is_throttled: told.error_code == ErrorCode::ThrottlingQuotaExceeded.code(),
         }
+    }
+
+    /// Returns true if the broker has reported configs, but not this one.
+    pub fn omits(&self, config: &str) -> bool {
+        !self.reported.is_empty() && !self.reported.contains_key(config)
     }
 }
 

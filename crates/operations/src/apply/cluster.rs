@@ -1,21 +1,19 @@
-//! Reads what a cluster and its registry have of a folder's topics and subjects.
+//! Reads what a cluster has of a folder's topics.
+
+use std::time::Duration;
 
 use ottla_client::consumer::{FetchSettings, RangeReader};
 use ottla_client::offsets::log_offsets;
 use ottla_client::{Client, ClientError, check};
 use ottla_formats::apply::{Cluster, ClusterTopic};
 use ottla_formats::folder::Folder;
-use ottla_formats::schemas::client::{context_of, invalid, segment};
-use ottla_formats::schemas::listing::Listing;
-use ottla_formats::schemas::{RegistryClient, RegistryError, subject_reader as reader};
-use ottla_operations::configs::{Entry, Resource, describe_each};
-use ottla_operations::topics::is_internal;
 use ottla_protocol::ErrorCode;
-use ottla_registry::Draft;
 use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
-use crate::Failure;
-use crate::records::topic_options::{explain, look_up_cluster};
+use super::registry::copy_subjects;
+use super::{ApplyError, Session};
+use crate::configs::{Entry, Resource, describe_each};
+use crate::topics::is_internal;
 
 /// The source of a config that is set on the topic itself, in DescribeConfigs.
 const OWN: i8 = 1;
@@ -26,19 +24,41 @@ const TOPICS_PER_REQUEST: usize = 500;
 /// A topic counts as having keys if a record in this many last offsets of a partition has one.
 const SAMPLED_OFFSETS: i64 = 1000;
 
+/// The pause before a topic is read again that not all brokers know yet.
+const NEW_TOPIC_PAUSE: Duration = Duration::from_millis(100);
+
 type Topics = SortedMap<String, ClusterTopic>;
 
 /// Describes the cluster. It calls the registry only if the folder has schemas.
 pub fn read(
-    client: &mut Client,
-    registry: &RegistryClient<'_>,
-    folder: &Folder,
-) -> Result<Cluster, Failure> {
-    let metadata = look_up_cluster(client)?;
-    client.remember_leaders(&metadata);
+    Session { folder, client, registry, .. }: &mut Session<'_>,
+) -> Result<Cluster, ApplyError> {
     if let Some(name) = folder.topics.keys().find(|it| is_internal(it, false)) {
-        return Err(Failure::Message(folder.topic_error(name, format!("{name} is internal"))));
+        return Err(ApplyError::Folder(folder.topic_error(name, format!("{name} is internal"))));
     }
+    // Another run may just have created a topic.
+    let is_new = |error: &ClientError| {
+        use ErrorCode::{LeaderNotAvailable, UnknownTopicOrPartition};
+        matches!(error.code(), Some(LeaderNotAvailable | UnknownTopicOrPartition))
+    };
+    let deadline = client.clock().monotonic() + client.request_timeout();
+    let mut cluster = loop {
+        match read_topics(client, folder) {
+            Err(ApplyError::Topic(_, error))
+                if is_new(&error) && client.clock().monotonic() < deadline =>
+            {
+                client.pause(NEW_TOPIC_PAUSE);
+            }
+            read => break read?,
+        }
+    };
+    copy_subjects(registry, &folder.subjects.registry, &mut cluster)?;
+    Ok(cluster)
+}
+
+fn read_topics(client: &mut Client, folder: &Folder) -> Result<Cluster, ApplyError> {
+    let metadata = client.retry(|client| client.metadata(None))?;
+    client.remember_leaders(&metadata);
     let mut topics = Topics::new();
     for topic in &metadata.topics {
         let Some(name) = topic.name.as_deref().filter(|it| folder.topics.contains_key(*it)) else {
@@ -46,22 +66,31 @@ pub fn read(
         };
         let Some(first) = topic.partitions.first() else {
             let error = check(topic.error_code, None).err().unwrap_or(ClientError::MissingResult);
-            return Err(explain(name, error));
+            return Err(ApplyError::Topic(name.to_owned(), error));
         };
         let partitions = topic.partitions.len().try_into().unwrap_or(i32::MAX);
         let replicas = first.replica_nodes.len();
         topics.insert(name.to_owned(), ClusterTopic { partitions, replicas, ..Default::default() });
     }
+    // In this order, a topic that has lost the mark of a load has all the records of that load.
     read_configs(client, folder, &mut topics)?;
-    count_records(client, folder, &mut topics)?;
+    let with_files = topics.iter().filter(|(name, _)| folder.topics[*name].has_records());
+    let with_files = Vec::from_iter(with_files.map(|(name, it)| (name.as_str(), it.partitions)));
+    let counts = written(client, &with_files)?;
+    for (name, topic) in &mut topics {
+        topic.written = counts.get(name).copied().unwrap_or_default();
+    }
     // If the records cannot be read, the plan assumes the worst about them.
     let _ = look_at_records(client, folder, &mut topics);
-    let registry = copy_subjects(registry, &folder.subjects.registry)?;
-    Ok(Cluster { brokers: metadata.brokers.len(), topics, registry, hides_default_level: false })
+    Ok(Cluster { brokers: metadata.brokers.len(), topics, ..Cluster::default() })
 }
 
 /// Reads the configs of the topics. A topic whose line has none needs no permission for that.
-fn read_configs(client: &mut Client, folder: &Folder, topics: &mut Topics) -> Result<(), Failure> {
+fn read_configs(
+    client: &mut Client,
+    folder: &Folder,
+    topics: &mut Topics,
+) -> Result<(), ApplyError> {
     let mut wanted = Vec::from_iter(topics.iter_mut());
     for some in wanted.chunks_mut(TOPICS_PER_REQUEST) {
         let resources: Vec<_> =
@@ -77,13 +106,14 @@ fn read_configs(client: &mut Client, folder: &Folder, topics: &mut Topics) -> Re
                 topic.hides_configs = true;
                 continue;
             }
-            for entry in entries.map_err(|error| explain(name, error))? {
+            for entry in entries.map_err(|error| ApplyError::Topic((*name).clone(), error))? {
                 // Only a seeded topic has a default under the topic config's own name.
                 let mut defaults = entry.synonyms.iter().filter(|it| it.source == DEFAULT);
                 if let Some(it) = defaults.find(|it| &*it.name == "retention.ms") {
                     topic.suspended_retention = it.value.as_deref().map(str::to_owned);
                 }
                 let key = || entry.name.to_string();
+                topic.reported_configs.insert(key());
                 topic.configs.extend(entry.value.as_deref().map(|it| (key(), it.to_owned())));
                 topic.own_configs.extend(own_value(&entry).map(|it| (key(), it.to_owned())));
             }
@@ -92,22 +122,24 @@ fn read_configs(client: &mut Client, folder: &Folder, topics: &mut Topics) -> Re
     Ok(())
 }
 
-/// Adds up the end offsets of each topic that has a file of records.
-fn count_records(client: &mut Client, folder: &Folder, topics: &mut Topics) -> Result<(), Failure> {
+/// Returns the sum of the end offsets of each topic, which is given with the number of its partitions.
+pub fn written(
+    client: &mut Client,
+    topics: &[(&str, i32)],
+) -> Result<SortedMap<String, u64>, ApplyError> {
     let mut names = SortedSet::new();
-    for (name, topic) in topics.iter().filter(|(name, _)| folder.topics[*name].has_records()) {
-        names.extend((0..topic.partitions).map(|index| TopicPartition::new(&**name, index)));
+    for (name, partitions) in topics {
+        names.extend((0..*partitions).map(|index| TopicPartition::new(*name, index)));
     }
+    let mut sums = SortedMap::new();
     if names.is_empty() {
-        return Ok(());
+        return Ok(sums);
     }
     for (name, log) in log_offsets(client, &names, false)? {
-        let log = log.map_err(|error| explain(&name.topic, error))?;
-        if let Some(topic) = topics.get_mut(&*name.topic) {
-            topic.written += log.end.max(0).unsigned_abs();
-        }
+        let log = log.map_err(|error| ApplyError::Topic(name.topic.to_string(), error))?;
+        *sums.entry(name.topic.to_string()).or_default() += log.end.max(0).unsigned_abs();
     }
-    Ok(())
+    Ok(sums)
 }
 
 /// A seeded topic reports that it keeps its records, and has its own retention only as a synonym.
@@ -176,60 +208,4 @@ fn look_at_records(
         topic.lacks_keys = sampled.contains(name) && !with_keys.contains(&**name);
     }
     Ok(())
-}
-
-/// Copies the folder's subjects from the registry, with their configs and modes, and all that they refer to.
-fn copy_subjects(registry: &RegistryClient<'_>, folder: &Draft) -> Result<Draft, RegistryError> {
-    let copy = Draft::default();
-    let mut known = SortedSet::from_iter(folder.versions().into_iter().map(|it| it.subject));
-    let mut next = Vec::from_iter(known.iter().cloned());
-    if next.is_empty() {
-        return Ok(copy);
-    }
-    let listing = Listing { registry, is_stopping: &|| false };
-    let contexts =
-        SortedSet::from_iter(next.iter().map(|it| context_of(it)).filter(|it| !it.is_empty()));
-    let scopes = Vec::from_iter(next.iter().map(String::as_str).chain(contexts));
-    let modes = read_modes(&listing, &scopes);
-    let global = reader::config("", Ok(listing.get("/config")?));
-    for lines in reader::configs(&listing, &scopes).into_iter().chain([global]) {
-        for line in lines? {
-            copy.set_config(&line.subject, line.config.unwrap_or_default())
-                .map_err(|it| invalid(&it))?;
-        }
-    }
-    while !next.is_empty() {
-        let all = reader::versions(&listing, &Vec::from_iter(next.iter().map(String::as_str)));
-        next.clear();
-        for lines in all.into_iter().filter(|it| !it.as_ref().is_err_and(reader::is_not_found)) {
-            for line in lines? {
-                let fields = serde_json::to_vec(&line).unwrap_or_default();
-                let number = line.version.unwrap_or_default();
-                copy.add_version(&line.subject, number, &fields).map_err(|it| invalid(&it))?;
-                let context = |it: &str| {
-                    if context_of(it).is_empty() { context_of(&line.subject) } else { "" }
-                };
-                let references =
-                    line.references.iter().map(|it| [context(&it.subject), &it.subject].concat());
-                next.extend(references.filter(|it| known.insert(it.clone())));
-            }
-        }
-    }
-    for (path, mode) in modes {
-        copy.respond("PUT", &format!("{path}?force=true"), mode.as_bytes());
-    }
-    Ok(copy)
-}
-
-/// Returns the path and the JSON of the mode of the registry and of each scope that has one. Not every
-/// registry has modes, or shows them to every user, so errors are ignored.
-fn read_modes(listing: &Listing<'_>, scopes: &[&str]) -> Vec<(String, String)> {
-    let own = scopes.iter().filter_map(|it| Some(format!("/mode/{}", segment(it).ok()?)));
-    let paths = Vec::from_iter(own.chain(["/mode".to_owned()]));
-    let modes = listing.get_each(&paths);
-    paths
-        .into_iter()
-        .zip(modes)
-        .filter_map(|(path, it)| Some((path, it.ok()?.to_string())))
-        .collect()
 }

@@ -6,10 +6,11 @@ use ottla_formats::apply::{ClusterTopic, NewTopic, Risk};
 use ottla_formats::folder::{Folder, Target, Topic};
 use ottla_formats::schemas::Part;
 use ottla_formats::timestamps::Timestamps;
-use ottla_operations::write::{InputRecord, Problem, WriteOptions, WritePlan};
 use ottla_records::batch::HEADER_LEN;
 use ottla_records::record::Record;
 use ottla_types::{SortedMap, Timestamp};
+
+use crate::write::{InputRecord, Problem, WriteOptions, WritePlan};
 
 /// The most bytes that the length of a record takes in a batch.
 const LENGTH_BYTES: usize = 5;
