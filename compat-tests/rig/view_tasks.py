@@ -167,11 +167,11 @@ class Tasks:
         self.orders("emptied")
         page.go("topics/emptied", "4 records")
         page.use("Empty")
-        page.see("Up to 4 records in 1 partition")
+        page.see("deletes up to 4 records")
         self.write("emptied", [{"value": "later"}])
         page.confirm()
         page.expect(OFFSETS, ["4"])
-        page.act("Add partitions", "1 → 3 partitions", partitions="3")
+        page.act("Add partitions", "from 1 to 3", partitions="3")
         page.see("Partitions 3")
 
     def resets(self):
@@ -274,4 +274,5 @@ class Tasks:
         self.page.go("topics?filter=lost", "Broker 3 is fenced and does not serve clients", "lost1 offline 1 1 unknown unknown", "This leaves out broker 3")
         self.page.go("topics/lost", "Offsets unknown Size unknown", "Offline and left out: partition 0")
         self.page.use("Empty")
-        self.page.see("Partition 0 is offline")
+        wait("the refusal", lambda: self.page.texts("dialog .alert"))
+        self.page.expect("dialog .primary:disabled", ["Delete records"])

@@ -47,9 +47,9 @@ class Visit(Page):
         self.expect(".records td:nth-child(2)", ["1"] * 4)
         self.check_layout()
         self.go("topics/notes/settings?filter=segment.ms", "7 days")
-        self.act("Edit", "7 days (604800000) → 90 minutes (5400000)", value="1h 30m")
+        self.act("Edit", "from 604800000 to 5400000", value="1h 30m")
         self.expect("td.short", ["90 minutes5400000"])
-        self.act("Delete", "Up to 4 records in 2 partitions")
+        self.act("Delete", "with up to 4 records")
         wait("the topics without notes", lambda: "orders" in (names := self.texts("td a")) and "notes" not in names)
 
     def transactions_and_offsets(self):
@@ -163,18 +163,14 @@ class Visit(Page):
 
         def call(function, key, text):
             arguments = json.dumps([key, text])
-            return self.browser.run(f"import('/units.js').then(units => units.{function}(...{arguments}) ?? null).catch(() => 'refused')")
+            return self.browser.run(f"import('/units.js').then(units => units.{function}(...{arguments}) ?? null)")
 
         for key, value, text in [("retention.ms", "604800000", "7 days"), ("retention.ms", "-1", "unlimited"), ("segment.ms", "1500", "1.5 seconds"),
                                  ("log.retention.hours", "168", "7 days"), ("flush.ms", str(2**63 - 1), "unlimited"),
                                  ("segment.bytes", str(2**30), "1 GiB"), ("retention.bytes", "5000000", "5 MB")]:
-            same([call("readable", key, value), call("plainValue", key, text)], [text, value])
+            same([call("readable", key, value), call("editableValue", key, value)], [text, text])
         for key, value, text in [("max.message.bytes", "1048588", "about 1 MiB"), ("local.retention.ms", "-2", None), ("flush.messages", "1000", None)]:
             same([call("readable", key, value), call("editableValue", key, value)], [text, value])
-        for key, text, value in [("retention.ms", "2W 1d", "1296000000"), ("retention.ms", "9007199254740993 ms", "9007199254740993"),
-                                 ("retention.ms", "7 dyas", "refused"), ("retention.ms", "1h 30", "refused"), ("retention.ms", "1,5 days", "refused"),
-                                 ("segment.bytes", "1g", "refused"), ("log.retention.hours", "90 min", "refused"), ("cleanup.policy", "7d", "7d")]:
-            same([text, call("plainValue", key, text)], [text, value])
         self.act("Create topic", name="sized", settings="max.message.bytes=2 MiB\nretention.ms=36 hours")
         self.go("topics/sized/settings?filter=max.message", "Retention 36 hours", "2 MiB 2097152 topic")
 
@@ -277,7 +273,7 @@ def rights(visit: Visit, directory: Path | None) -> None:
             visit.check_layout()
             if directory:
                 visit.browser.picture(directory / f"{tab.lower()}-{size}-{scheme}.png")
-        visit.act("Remove", "This removes")
+        visit.act("Remove", "This takes effect at once")
         visit.see(f"No {tab}.")
 
 

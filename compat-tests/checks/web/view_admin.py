@@ -82,7 +82,7 @@ def a_double_press_confirms_nothing(visit: Visit) -> None:
     visit.go("topics/twice", "Partitions 2")
     visit.tab_to("button", "Add partitions")
     visit.browser.press(ENTER + ENTER)
-    visit.see("2 → 3")
+    visit.see("from 2 to 3")
     expect("PartitionCount: 2", visit.broker.run("topics --describe --topic twice").stdout)
     visit.confirm()
     visit.see("twice has 3 partitions.")
@@ -94,8 +94,9 @@ def a_dialog_does_not_replace_what_another_client_has_changed(visit: Visit) -> N
     visit.go("topics/first", "Partitions 1")
     visit.use("Add partitions")
     visit.fill(partitions="5")
+    visit.see("from 1 to 5")
     visit.broker.run("topics alter first --partitions 2")
-    visit.confirm("1 → 5")
+    visit.confirm()
     visit.see("has changed to 2 meanwhile")
     visit.browser.press(ESCAPE)
     visit.go("topics/first/settings?filter=delete.retention.ms", "delete.retention.ms")
@@ -191,7 +192,7 @@ def a_static_setting_cannot_be_emptied(visit: Visit) -> None:
     visit.go("brokers/1?filter=message.max.bytes", "static")
     visit.use("Edit")
     visit.fill(value="")
-    visit.confirm("no dynamic value to remove")
+    visit.confirm()
     same(visit.texts("dialog :invalid[name]"), [""])
     same(post(visit.address, "set-broker-setting", name="1", key="message.max.bytes")[0], 400)
 
@@ -206,10 +207,10 @@ def an_untouched_secret_is_kept(visit: Visit) -> None:
     visit.broker.run(f"configs --alter --entity-type brokers --entity-name 1 --add-config {key}=secret")
     visit.go(f"brokers/1?filter={key}", "hidden")
     visit.use("Edit")
-    visit.confirm("Enter a value.")
+    visit.confirm()
     expect(key, visit.broker.run(describe).stdout)
     visit.fill(change="remove")
-    visit.confirm("hidden → the static or default value")
+    visit.confirm("to its default")
     visit.see(f"Removed the value of {key}.")
     refute(key, visit.broker.run(describe).stdout)
 
@@ -222,7 +223,7 @@ def enter_saves_a_setting_at_once(visit: Visit) -> None:
     visit.browser.select_all()
     visit.browser.press(f"2h{ENTER}")
     visit.expect("td.short", ["2 hours7200000"])
-    visit.act("Edit", "→ the default", value="")
+    visit.act("Edit", "to its default", value="")
     visit.expect("td.short", ["7 days604800000"])
 
 
@@ -233,7 +234,7 @@ def unlimited_fits_a_32_bit_setting(visit: Visit) -> None:
     visit.fill(value="4 GiB")
     visit.see("can be at most 2147483647")
     visit.fill(value="unlimited")
-    visit.confirm("(2147483647)")
+    visit.confirm("to 2147483647")
     visit.see("2147483647 topic")
 
 

@@ -169,6 +169,59 @@ def a_preview_refuses_records_without_a_key_for_a_compacted_topic(visit: Visit) 
     visit.expect("dialog .primary:disabled", ["Send"])
 
 
+def the_preview_of_a_setting_is_the_brokers_plan(visit: Visit) -> None:
+    visit.broker.run("topics create planned")
+    visit.go("topics/planned/settings?filter=segment.ms", "7 days")
+    visit.use("Edit")
+    visit.fill(value="1M")
+    wait("the refusal", lambda: visit.texts("dialog .effect .alert"))
+    for text, value in ("2w 1d", "1296000000"), ("1.5 seconds", "1500"), ("9007199254740993 ms", "9007199254740993"):
+        visit.fill(value=text)
+        visit.see(f"Change segment.ms of topic planned from 604800000 to {value}.")
+    visit.go("topics")
+    visit.use("Create topic")
+    visit.fill(name="planned-too", settings="segment.bytes=1GiB")
+    visit.see("segment.bytes=1073741824.")
+    refute("planned-too", visit.broker.run("topics list").stdout)
+
+
+def a_setting_without_a_value_is_not_overwritten(visit: Visit) -> None:
+    key = "leader.replication.throttled.replicas"
+    visit.broker.run("topics create contested")
+    visit.go(f"topics/contested/settings?filter={key}", "Edit")
+    visit.use("Edit")
+    visit.fill(value="0:1")
+    visit.see("to 0:1.")
+    visit.broker.run(f"topics alter contested --config {key}=*")
+    visit.confirm()
+    visit.see("has changed to * meanwhile")
+
+
+def a_user_links_to_the_acls_that_apply(visit: Visit) -> None:
+    with secured_broker(visit, "PLAIN,SCRAM-SHA-256") as page:
+        log_in(page, "security/users")
+        page.see("No users.")
+        post(page.address, "set-user", ADMIN, name="shop", password="p")
+        page.use("shop")
+        page.see("No ACL applies to shop.")
+        for principal in "User:shop", "User:shop2", "User:*":
+            post(page.address, "create-acl", ADMIN, principal=principal, host="*", permission="ALLOW", operation="READ", resource="TOPIC", pattern="LITERAL", name="t")
+        page.expect("td:first-child", ["User:*", "User:shop"])
+        page.use("Show all")
+        page.expect("td:first-child", ["User:*", "User:shop", "User:shop2"])
+
+
+def names_that_cannot_work_are_refused(visit: Visit) -> None:
+    with secured_broker(visit, "PLAIN,SCRAM-SHA-256") as page:
+        for tab, label, fields in ("users", "Add user", {"name": "a:b", "password": "p"}), ("ACLs", "Add ACL", {"principal": "User:shop,User:bob", "name": "t"}):
+            log_in(page, f"security/{tab.lower()}")
+            page.use(label)
+            page.fill(**fields)
+            page.confirm()
+            wait("the refusal", lambda: page.texts("dialog [role=alert] .alert"))
+            page.see(f"No {tab}.")
+
+
 def failed_logins_of_others_do_not_end_a_login(visit: Visit) -> None:
     with secured_broker(visit) as page:
         log_in(page, "topics")
@@ -292,7 +345,8 @@ STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_
          faults_say_which_requests_were_dropped, the_hint_to_skip_a_record_ends_with_the_skip, a_topic_shows_its_refused_requests,
          a_lost_response_causes_no_duplicate, a_preview_refuses_records_without_a_key_for_a_compacted_topic, failed_logins_of_others_do_not_end_a_login,
          a_key_is_deleted_in_every_partition, searches_ignore_case_and_outer_blanks, an_error_names_the_field_of_the_form, a_sample_button_has_a_name,
-         pages_fit_a_phone, pages_say_that_a_registry_fails]
+         pages_fit_a_phone, pages_say_that_a_registry_fails, the_preview_of_a_setting_is_the_brokers_plan, a_setting_without_a_value_is_not_overwritten,
+         a_user_links_to_the_acls_that_apply, names_that_cannot_work_are_refused]
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:

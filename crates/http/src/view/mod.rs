@@ -191,8 +191,9 @@ impl Refusal {
 
     /// Refuses a change whose dialog shows an old value that someone else has replaced.
     fn unless_current(what: &str, shown: &str, now: &str) -> Result<(), Self> {
+        let value = if now.is_empty() { "no value" } else { now };
         let reason = format!(
-            "{what} has changed to {now} meanwhile, so nothing was done. Open the dialog again."
+            "{what} has changed to {value} meanwhile, so nothing was done. Open the dialog again."
         );
         if shown == now { Ok(()) } else { Err(Self::new(StatusCode::CONFLICT, reason)) }
     }

@@ -24,7 +24,7 @@ export const get = (name, query = {}, signal = AbortSignal.any([session.drawing.
 /** @type {Get} */
 export const getOnce = (name, query) => get(name, query, AbortSignal.timeout(PATIENCE));
 
-/** @type {(name: string, values: Query, keepsEmpty?: boolean) => Promise<{ id?: number, problems?: string[] } & Partial<Step & Uploaded>>} */
+/** @type {(name: string, values: Query, keepsEmpty?: boolean) => Promise<{ id?: number, problems?: string[], steps?: string[] } & Partial<Step & Uploaded>>} */
 export const post = (name, values, keepsEmpty) => ask(name, { method: 'POST', body: encoded(values, keepsEmpty) });
 
 /** @param {string} path @param {RequestInit} options */

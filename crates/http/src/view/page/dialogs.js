@@ -1,6 +1,6 @@
 // Buttons that change something, and the dialogs that they open.
 import { redraw } from './address.js';
-import { explain, isUnanswered, session } from './api.js';
+import { explain, isUnanswered, post, session } from './api.js';
 import { bar, button, element, problem, quiet, valuesOf, visible } from './elements.js';
 
 const READ_ONLY = 'The web UI is read-only. Set ottla.http.view.write.enable=true.';
@@ -57,9 +57,10 @@ export const opener = (label, open, more) => button(label, () => Promise.resolve
 // `send` gets the values of the fields, and returns the text that tells of its success. `preview` returns what will change.
 // It cannot be confirmed before that is shown for the current values, and an error in it is shown in its place. It can note
 // in `shown` what it has promised, which `send` then gets. Both get a task, with which long work shows its progress and
-// learns that it is to stop. A `summary` is a preview that needs no request, so it follows each key at once.
+// learns that it is to stop. If `send` needs nothing from the preview and checks everything itself, a dialog
+// `isImmediate`: it can be confirmed at any time, as by Enter right after typing.
 /** @type {(title: string, options: Dialog) => void} */
-export function dialog(title, { fields = [], preview, summary, confirm, isDestructive, send }) {
+export function dialog(title, { fields = [], preview, isImmediate, confirm, isDestructive, send }) {
   if (document.querySelector('dialog[open]')) return;
   const effect = element('div', { class: 'effect', 'aria-live': 'polite' });
   const failure = element('div', { role: 'alert' });
@@ -114,29 +115,20 @@ export function dialog(title, { fields = [], preview, summary, confirm, isDestru
       if (label.when) label.control.toggleAttribute('disabled', label.hidden = !label.when(values()));
     }
     failure.replaceChildren();
-    if (summary) summarize();
     if (!preview || form.ariaBusy) return;
-    submit.disabled = true;
+    submit.disabled = !isImmediate;
     clearTimeout(waiting);
     const mine = waiting = setTimeout(async () => {
       /** @type {Values} */
       const shown = {};
-      const [nodes, isPossible] = await Promise.resolve().then(() => preview(values(), shown, newTask())).then(all => [all, true], error => [problem(explain(error)), false]);
+      const isIncomplete = isImmediate && !form.checkValidity();
+      const [nodes, isPossible] = await Promise.resolve().then(() => !isIncomplete && preview(values(), shown, newTask()))
+        .then(all => [all, true], error => [problem(explain(error)), false]);
       if (mine !== waiting) return;
       promised = shown;
       effect.replaceChildren(...element('div', {}, nodes).childNodes);
-      submit.disabled = !isPossible;
+      submit.disabled = !isPossible && !isImmediate;
     }, delay);
-  }
-
-  function summarize() {
-    try {
-      effect.replaceChildren(...element('div', {}, summary(values())).childNodes);
-      submit.disabled = false;
-    } catch (error) {
-      effect.replaceChildren(problem(explain(error)));
-      submit.disabled = true;
-    }
   }
 
   /** @type {(event: Event) => Promise<void>} */
@@ -144,6 +136,9 @@ export function dialog(title, { fields = [], preview, summary, confirm, isDestru
     event.preventDefault();
     if (form.ariaBusy) return;
     form.ariaBusy = 'true';
+    // A preview that is still to come would repeat the error, or tell of a change that has been made.
+    clearTimeout(waiting);
+    waiting = undefined;
     try {
       const text = await send(values(), promised, newTask());
       box.close();
@@ -153,7 +148,7 @@ export function dialog(title, { fields = [], preview, summary, confirm, isDestru
       // The broker that describes metadata may learn of a change a moment later.
       setTimeout(redraw, 500);
     } catch (error) {
-      if (inputs.inert) effect.replaceChildren();
+      if (inputs.inert || isImmediate) effect.replaceChildren();
       if (error.status === STALE_PREVIEW && box.open) {
         form.ariaBusy = null;
         hasChanged = true;
@@ -176,3 +171,20 @@ export function dialog(title, { fields = [], preview, summary, confirm, isDestru
   box.showModal();
   hasChanged = true;
 }
+
+// A dialog for a route that carries out a plan. Its preview is that plan, followed by `note`, so the page has no rules of its own.
+// `request` returns the route's fields, of which those that are null are left out. `done` returns the text that tells of the success.
+/** @type {(title: string, route: string, options: PlanDialog) => void} */
+export const planDialog = (title, route, { request, note, done, ...options }) => dialog(title, {
+  ...options,
+  isImmediate: !options.isDestructive,
+  preview: async (values, shown) => {
+    const { steps, ...seen } = await post(route, { ...request(values), check: true }, true);
+    Object.assign(shown, seen);
+    return [steps.map(step => element('p', {}, step)), note && element('p', { class: 'quiet' }, note)];
+  },
+  send: async (values, shown) => {
+    await post(route, { ...request(values), ...shown }, true);
+    return done(values);
+  },
+});

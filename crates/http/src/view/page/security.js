@@ -1,10 +1,10 @@
 // ACLs, users and quotas.
-import { encoded, link } from './address.js';
+import { encoded, link, setQuery } from './address.js';
 import { post, session } from './api.js';
-import { action, dialog } from './dialogs.js';
-import { anchor, badge, empty, heading, input, quiet, select, small, suggestions, tabs } from './elements.js';
+import { action, dialog, planDialog } from './dialogs.js';
+import { anchor, badge, button, empty, heading, input, quiet, select, small, suggestions, tabs } from './elements.js';
 import { list } from './tables.js';
-import { plainValue, readable } from './units.js';
+import { readable } from './units.js';
 
 const RESOURCES = ['TOPIC', 'GROUP', 'CLUSTER', 'TRANSACTIONAL_ID', 'DELEGATION_TOKEN', 'USER'];
 const OPERATIONS = ['READ', 'WRITE', 'DESCRIBE', 'CREATE', 'DELETE', 'ALTER', 'DESCRIBE_CONFIGS', 'ALTER_CONFIGS', 'CLUSTER_ACTION',
@@ -24,19 +24,19 @@ const termName = term => term[0] + term.slice(1).toLowerCase().replaceAll('_', '
 const term = (name, label, values) => select(name, label, values.map(value => [value, termName(value)]));
 
 // The last column of a table. The dialog names the row, because rows can move while the pointer is over them.
-/** @type {(path: string, describe: (row: Values) => string, form?: (row: Values) => Values) => Column<Values>} */
-const removal = (path, describe, form = row => row) => ['', null, 'actions', row => action('Remove', () => dialog('Remove', {
-  preview: () => `This removes ${describe(row)}, at once.`, confirm: 'Remove', isDestructive: true, send: () => post(path, form(row), true).then(() => 'Removed.'),
+/** @type {(route: string, request?: (row: Values) => Values) => Column<Values>} */
+const removal = (route, request = row => row) => ['', null, 'actions', row => action('Remove', () => planDialog('Remove', route, {
+  request: () => request(row), note: 'This takes effect at once.', confirm: 'Remove', isDestructive: true, done: () => 'Removed.',
 }))];
 
 /** @type {Page} */
-export async function security([tab = 'acls']) {
-  /** @type {[string, string, () => Promise<Content[]>, string, () => void][]} */
+export async function security([tab = 'acls'], query) {
+  /** @type {[string, string, (query: Values) => Promise<Content[]>, string, () => void][]} */
   const pages = [['acls', 'ACLs', acls, 'Add ACL', addAcl], ['users', 'Users', users, 'Add user', addUser], ['quotas', 'Quotas', quotas, 'Set quota', setQuota]];
   const [, , page, label, add] = pages.find(([path]) => path === tab) ?? [];
   if (!page) throw new Error('There is no such page.');
   // The tabs need different rights, so they stay if one is refused.
-  const content = await page().catch(error => {
+  const content = await page(query).catch(error => {
     if (error.status !== 403) throw error;
     return [empty(`This requires the ${tab === 'quotas' ? 'DescribeConfigs' : 'Describe'} permission on the cluster.`)];
   });
@@ -49,7 +49,8 @@ export async function security([tab = 'acls']) {
   ];
 }
 
-async function acls() {
+/** @type {(query: Values) => Promise<Content[]>} */
+async function acls({ user }) {
   if (!session.overview.authorizer) return [empty('This broker has no authorizer.', 'Every client may do everything. Set authorizer.class.name to use ACLs.')];
   /** @type {(acl: Values) => string} */
   const resource = one => `${termName(one.resource)} ${one.pattern === 'PREFIXED' ? 'prefix ' : ''}`;
@@ -57,31 +58,36 @@ async function acls() {
     ['Principal', 'principal', '', one => [one.principal, one.host !== '*' && small(`from ${one.host}`)]],
     ['Permission', 'operation', '', one => badge(`${termName(one.permission)} ${termName(one.operation).toLowerCase()}`, one.permission === 'DENY' ? 'alert' : 'good')],
     ['Resource', 'name', '', one => [quiet(resource(one)), one.name]],
-    removal('delete-acl', one => `${one.permission} ${one.operation} on ${resource(one)}${one.name} for ${one.principal} from ${one.host}`),
-  ], empty('No ACLs.'));
+    removal('delete-acl'),
+  ], empty(user ? `No ACL applies to ${user}.` : 'No ACLs.'), {
+    more: { user },
+    controls: user && [quiet(`Only the ACLs that apply to the user ${user}.`), button('Show all', () => setQuery({ user: '', skip: '' }))],
+  });
 }
 
-const addAcl = () => dialog('Add an ACL', {
+const addAcl = () => planDialog('Add an ACL', 'create-acl', {
   fields: [
     input('principal', 'Principal', { required: true, placeholder: 'User:alice' }), input('host', 'From host', { required: true, value: '*' }),
     term('permission', 'Permission', ['ALLOW', 'DENY']), term('operation', 'Operation', OPERATIONS),
     term('resource', 'Resource', RESOURCES), term('pattern', 'Pattern', ['LITERAL', 'PREFIXED']),
     input('name', 'Name', { required: true, placeholder: '* for all', wide: true, when: ({ resource }) => resource !== 'CLUSTER' }),
   ],
+  request: values => ({ name: 'kafka-cluster', ...values }),
   confirm: 'Add',
-  send: values => post('create-acl', { name: 'kafka-cluster', ...values }).then(() => 'Added the ACL.'),
+  done: () => 'Added the ACL.',
 });
 
 const users = async () => [...await list('users', [
-  ['User', 'name', '', one => anchor(`${link('security', 'acls')}?${encoded({ filter: `User:${one.name}` })}`, one.name)],
+  ['User', 'name', '', one => anchor(`${link('security', 'acls')}?${encoded({ user: one.name })}`, one.name)],
   ['Mechanism', 'mechanism', '', one => [one.mechanism, !session.overview.scramMechanisms.includes(one.mechanism) && small('not enabled')]],
   ['Iterations', 'iterations', 'number wide'],
-  removal('delete-user', one => `the ${one.mechanism} password of ${one.name}`),
+  removal('delete-user'),
 ], empty('No users.', !session.overview.scramMechanisms.length && NO_SCRAM)), small('The cluster stores only SCRAM users. Those of PLAIN, OAuth and certificates are not listed.')];
 
 /** @type {(enabled: string[]) => (string | string[])[]} */
 const mechanismOptions = enabled => enabled.length > 1 ? [['', enabled.join(' and ')], ...enabled] : enabled;
 
+// It has no preview, which would send each part of a password.
 const addUser = () => dialog('Add a user', {
   fields: [
     input('name', 'User', { required: true }), input('password', 'Password', { type: 'password', required: true, autocomplete: 'new-password' }),
@@ -108,23 +114,17 @@ async function quotas() {
     ['Applies to', 'entity', '', entity],
     ['Quota', 'key'],
     ['Limit', 'value', 'number', quotaLimit],
-    removal('set-quota', one => `${one.key} of ${entity(one)}`, one => ({ ...one, value: null })),
+    removal('set-quota', one => ({ ...one, value: null })),
   ], empty('No quotas.')), small(`A limit holds on each broker. ${DEFAULT_ENTITY} stands for each user, client or address without its own.`)];
 }
 
-const setQuota = () => dialog('Set a quota', {
+const setQuota = () => planDialog('Set a quota', 'set-quota', {
   fields: [
     ENTITY_TYPES.map(([type, title]) => input(type, title, { list: 'default' })), suggestions('default', [DEFAULT_ENTITY]),
     select('key', 'Quota', Object.entries(QUOTA_UNITS).map(([key, unit]) => [key, `${key}, ${unit}`])),
     input('value', 'Limit', { required: true, placeholder: 'a number, or a size such as 10 MB' }),
   ],
+  request: values => ({ ...values, ...Object.fromEntries(ENTITY_TYPES.map(([type]) => [type, values[type].trim() === DEFAULT_ENTITY ? '' : values[type] || null])) }),
   confirm: 'Set',
-  send: async values => {
-    if (!ENTITY_TYPES.some(([type]) => values[type])) throw new Error(`Enter a user, a client id or an IP address, or ${DEFAULT_ENTITY} in one of these.`);
-    const limit = plainValue(values.key, values.value.replace(/\/s\s*$/, '')).trim();
-    // An empty limit would remove the quota.
-    if (!limit || !(Number(limit) >= 0)) throw new Error('Enter the limit as a number. A byte rate can also be a size such as 10 MB.');
-    await post('set-quota', Object.fromEntries(Object.entries({ ...values, value: limit }).map(([name, value]) => [name, value.trim() === DEFAULT_ENTITY ? '' : value || null])), true);
-    return 'Set the quota.';
-  },
+  done: () => 'Set the quota.',
 });

@@ -1,9 +1,8 @@
 // The settings of a topic or a broker.
-import { post } from './api.js';
-import { action, dialog } from './dialogs.js';
+import { action, planDialog } from './dialogs.js';
 import { badge, bar, element, empty, input, quiet, select, small } from './elements.js';
 import { isFound, search, table } from './tables.js';
-import { editableValue, plainValue, readable, unitExample } from './units.js';
+import { editableValue, readable, unitExample } from './units.js';
 
 // Such as "7 days (604800000)".
 /** @type {(key: string, value: string) => string} */
@@ -18,49 +17,36 @@ function valueCell({ name, value, secret }) {
 
 // An empty field removes a value. But the field of a secret always begins empty, so its removal is a choice of its own.
 /** @type {(kind: string, name: string, setting: Setting) => void} */
-function edit(kind, name, { name: key, value: old, secret, own, largest, description }) {
+function edit(kind, name, { name: key, value: old, secret, own, description }) {
   const fallback = kind === 'topic' ? 'the default' : 'the static or default value';
   const isRemovedIfEmpty = own && !secret;
+  const initial = editableValue(key, old);
+  // Two numbers can both be shown as "unlimited".
   /** @type {(values: Values) => string} */
-  const newValue = ({ value = '' }) => secret ? value : plainValue(key, value.trim(), largest);
-  dialog(`Edit ${key}`, {
+  const newValue = ({ value = '' }) => secret ? value : value === initial ? old : value.trim();
+  planDialog(`Edit ${key}`, `set-${kind}-setting`, {
     fields: [
       secret && own && select('change', 'Change', [['replace', 'Replace the value'], ['remove', 'Remove the value']]),
       input('value', isRemovedIfEmpty ? `Value (leave empty for ${fallback})` : 'Value', {
-        value: editableValue(key, old), wide: true, type: secret && 'password', required: !isRemovedIfEmpty, autofocus: true, when: ({ change }) => change !== 'remove',
+        value: initial, wide: true, type: secret && 'password', required: !isRemovedIfEmpty, autofocus: true, when: ({ change }) => change !== 'remove',
       }),
       unitExample(key) && small(`Enter a plain number, or a value such as ${unitExample(key)}.`),
+      description && small(description),
     ],
-    summary: values => {
-      const value = newValue(values);
-      const isRemoved = !value && (isRemovedIfEmpty || values.change === 'remove');
-      const after = isRemoved ? fallback : secret ? 'the new value' : bothForms(key, value);
-      return [
-        element('p', {}, value || isRemoved ? `${secret ? 'hidden' : bothForms(key, old) || 'empty'} → ${after}` : `Enter a value.${own ? '' : ` This ${kind} has no dynamic value to remove.`}`),
-        small(description),
-      ];
-    },
+    request: values => ({ name, key, value: newValue(values) || null, old: old ?? '' }),
     confirm: 'Save',
-    send: async values => {
-      const { value: typed = '' } = values;
-      const value = secret ? typed : typed.trim();
-      await post(`set-${kind}-setting`, { name, key, value, old });
-      return value ? `Saved ${key}.` : `Removed the value of ${key}.`;
-    },
+    done: values => newValue(values) ? `Saved ${key}.` : `Removed the value of ${key}.`,
   });
 }
 
 /** @type {(kind: string, name: string, settings: Setting[], query: Values) => Content[]} */
 export function settingsTable(kind, name, settings, { filter = '' }) {
   // Settings of a listener are listed only when they are set.
-  const add = () => dialog('Add a setting', {
+  const add = () => planDialog('Add a setting', `set-${kind}-setting`, {
     fields: [input('key', 'Setting', { required: true, wide: true }), input('value', 'Value', { required: true, wide: true })],
+    request: values => ({ name, ...values }),
     confirm: 'Save',
-    send: async values => {
-      const key = values.key.trim();
-      await post(`set-${kind}-setting`, { name, key, value: values.value });
-      return `Saved ${key}.`;
-    },
+    done: ({ key }) => `Saved ${key.trim()}.`,
   });
   return [
     bar(search('Search settings', filter), kind === 'broker' && action('Add setting', add)),

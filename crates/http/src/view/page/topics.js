@@ -1,8 +1,8 @@
 // The list of topics, and the page of one.
 import { link, setQuery, tabLink } from './address.js';
-import { get, getHistory, getOnce, post, session } from './api.js';
+import { get, getHistory, session } from './api.js';
 import { charts, hints, partialSum } from './charts.js';
-import { action, dialog } from './dialogs.js';
+import { action, planDialog } from './dialogs.js';
 import { anchor, area, badge, element, empty, facts, heading, input, problem, select, small, tabs } from './elements.js';
 import { groupColumns } from './groups.js';
 import { produce } from './produce.js';
@@ -41,7 +41,7 @@ export async function topics(_, { internal }) {
 const health = ({ offline, underReplicated }) => offline > 0 ? badge(`${number(offline)} offline`, 'alert')
   : underReplicated > 0 && badge(`${number(underReplicated)} under-replicated`, 'warning');
 
-const createTopic = () => dialog('Create a topic', {
+const createTopic = () => planDialog('Create a topic', 'create-topic', {
   fields: [
     input('name', 'Name', { required: true, wide: true }),
     input('partitions', 'Partitions', { type: 'number', min: 1, placeholder: DEFAULT }),
@@ -50,12 +50,12 @@ const createTopic = () => dialog('Create a topic', {
     select('retention', 'Retention', RETENTIONS, { when: ({ cleanup }) => cleanup !== 'compact' }),
     area('settings', 'Other settings, one per line', { rows: 3, placeholder: 'max.message.bytes=5 MB\nsegment.ms=12 hours' }),
   ],
+  request: ({ name, partitions, replicas, cleanup, retention, settings }) => ({
+    name, partitions: partitions || null, replicas: replicas || null,
+    settings: [cleanup && `cleanup.policy=${cleanup}`, retention && `retention.ms=${retention}`, settings].filter(Boolean).join('\n'),
+  }),
   confirm: 'Create',
-  send: async ({ cleanup, retention, settings, ...values }) => {
-    const lines = [cleanup && `cleanup.policy=${cleanup}`, retention && `retention.ms=${retention}`, settings];
-    await post('create-topic', { ...values, settings: lines.filter(Boolean).join('\n') });
-    return `Created ${values.name}.`;
-  },
+  done: ({ name }) => `Created ${name.trim()}.`,
 });
 
 /** @type {Page} */
@@ -85,7 +85,9 @@ export async function topic([name, tab, partition, offset], query) {
         action('Produce', () => produce(name, partitions), { kind: 'primary', obstacle }),
         action('Upload', () => upload(name), { obstacle }),
         action('Add partitions', () => addPartitions(name, partitions.length), { obstacle }),
-        action('Empty', () => emptyTopic(name), { kind: 'danger', obstacle }),
+        action('Empty', () => emptyTopic(name), {
+          kind: 'danger', obstacle: obstacle || partitions.length >= MAX_PARTITIONS && 'The topic has too many partitions for this page. Use ottla topics empty.',
+        }),
         action('Delete', () => deleteTopic(name), { kind: 'danger', obstacle }),
       ],
     }),
@@ -131,47 +133,33 @@ function tiers(partitions) {
 }
 
 /** @type {(name: string, old: number) => void} */
-const addPartitions = (name, old) => dialog(`Add partitions to ${name}`, {
+const addPartitions = (name, old) => planDialog(`Add partitions to ${name}`, 'add-partitions', {
   fields: [input('partitions', 'Total partitions', { type: 'number', min: old + 1, value: old + 1, required: true })],
-  summary: ({ partitions }) => {
-    if (!(Number(partitions) > old)) throw new Error(`The topic has ${count(old, 'partition')}. Enter a higher number.`);
-    return `${number(old)} → ${number(Number(partitions))} partitions. This cannot be undone. New records can then go to another partition than earlier ones with their key.`;
-  },
+  request: values => ({ name, old, ...values }),
+  note: 'This cannot be undone. New records can then go to another partition than earlier ones with their key.',
   confirm: 'Add partitions',
-  send: values => post('add-partitions', { name, old: String(old), ...values }).then(() => `${name} has ${values.partitions} partitions.`),
+  done: ({ partitions }) => `${name} has ${partitions} partitions.`,
 });
 
-// Compaction and transactions leave offsets without a record.
-/** @type {(partitions: Partition[]) => string} */
-const loss = partitions => `Up to ${count(recordsIn(partitions), 'record')} in ${count(partitions.length, 'partition')}`;
-
 /** @type {(name: string) => void} */
-const emptyTopic = name => dialog(`Empty ${name}`, {
-  preview: async (_, shown) => {
-    const { id, partitions, settings } = await getOnce('topic', { name });
-    const offline = partitions.find(one => one.end == null);
-    if (offline) throw new Error(`Partition ${offline.index} is offline.`);
-    if (partitions.length >= MAX_PARTITIONS) throw new Error('The topic has too many partitions for this page. Use ottla topics empty.');
-    if (settings.some(one => one.name === 'cleanup.policy' && one.value === 'compact')) throw new Error('Its records can be deleted only with cleanup.policy=compact,delete.');
-    Object.assign(shown, { id, before: partitions.map(one => `${one.index}:${one.end}`).join() });
-    return `${loss(partitions)} will be permanently deleted. The topic, its settings and newer records are kept.`;
-  },
+const emptyTopic = name => planDialog(`Empty ${name}`, 'empty-topic', {
+  request: () => ({ name }),
+  note: 'This cannot be undone. The topic, its settings and newer records are kept.',
   confirm: 'Delete records',
   isDestructive: true,
-  send: (_, shown) => post('empty-topic', { name, ...shown }).finally(reloadRecords).then(() => `Emptied ${name}.`),
+  done: () => {
+    reloadRecords();
+    return `Emptied ${name}.`;
+  },
 });
 
 /** @type {(name: string) => void} */
-const deleteTopic = name => dialog(`Delete ${name}`, {
-  preview: async (_, shown) => {
-    const { id, partitions } = await getOnce('topic', { name });
-    shown.id = id;
-    return `${partitions.some(one => one.end == null) ? 'All its records' : loss(partitions)} will be permanently deleted, along with any newer records and the committed offsets for this topic.`;
-  },
+const deleteTopic = name => planDialog(`Delete ${name}`, 'delete-topic', {
+  request: () => ({ name }),
+  note: 'This cannot be undone. It also deletes any newer records, and the committed offsets for this topic.',
   confirm: 'Delete topic',
   isDestructive: true,
-  send: async (_, { id }) => {
-    await post('delete-topic', { name, id });
+  done: () => {
     location.assign(link('topics'));
     return `Deleted ${name}.`;
   },

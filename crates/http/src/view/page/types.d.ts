@@ -11,9 +11,10 @@ type FieldOptions = Partial<Record<'type' | 'value' | 'placeholder' | 'list' | '
 type Task = { signal: AbortSignal; progress: (text: string, done: number, total: number) => void };
 type Dialog = {
   fields?: Content[]; preview?: (values: Values, shown: Values, task: Task) => Content | Promise<Content>; confirm: string; isDestructive?: boolean;
-  summary?: (values: Values) => Content;
+  isImmediate?: boolean;
   send: (values: Values, shown: Values, task: Task) => void | Promise<string>;
 };
+type PlanDialog = Pick<Dialog, 'fields' | 'confirm' | 'isDestructive'> & { request: (values: Values) => Query; note?: string; done: (values: Values) => string };
 
 interface Node { isKept?: boolean }
 interface HTMLLabelElement { when?: FieldOptions['when'] }
@@ -31,7 +32,7 @@ type Minutes = {
   series: Record<string, number[]>; step: number; missing: number[]; flows: Flow[]; omitted_flows: number; notices: [number, string][]; hints: Hint[];
   is_lag_bound: boolean;
 };
-type Setting = { name: string; value: string; secret: boolean; origin: string; description: string; own: boolean; editable: boolean; largest: number };
+type Setting = { name: string; value: string; secret: boolean; origin: string; description: string; own: boolean; editable: boolean };
 type TopicRow = { name: string; records: number; size: number; offline: number; underReplicated: number; unknownRecords: number; unknownSizes: number };
 type Partition = {
   index: number; leader: number; replicas: number[]; isr: number[]; start: number; end: number; size: number;
