@@ -273,6 +273,4 @@ class Tasks:
         os.kill(self.nodes[2]["pid"], signal.SIGKILL)
         self.page.go("topics?filter=lost", "Broker 3 is fenced and does not serve clients", "lost1 offline 1 1 unknown unknown", "This leaves out broker 3")
         self.page.go("topics/lost", "Offsets unknown Size unknown", "Offline and left out: partition 0")
-        self.page.use("Empty")
-        wait("the refusal", lambda: self.page.texts("dialog .alert"))
-        self.page.expect("dialog .primary:disabled", ["Delete records"])
+        self.page.expect("button[disabled][title='Partition 0 is offline.']", ["Empty"])

@@ -194,7 +194,7 @@ def a_static_setting_cannot_be_emptied(visit: Visit) -> None:
     visit.fill(value="")
     visit.confirm()
     same(visit.texts("dialog :invalid[name]"), [""])
-    same(post(visit.address, "set-broker-setting", name="1", key="message.max.bytes")[0], 400)
+    expect("which is not set there", post(visit.address, "set-broker-setting", name="1", key="message.max.bytes")[1]["steps"][0])
 
 
 def a_read_only_setting_has_no_edit_button(visit: Visit) -> None:

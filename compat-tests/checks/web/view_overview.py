@@ -67,7 +67,7 @@ def a_new_topic_takes_replicas_and_settings(visit: Visit) -> None:
     visit.use("Create topic")
     visit.fill(name="prices", partitions="2", cleanup="compact,delete", retention="3600000")
     for replicas, settings, error in [("2", "", "replication factor of 2"), ("1", "<img>", "not of the form KEY=VALUE"),
-                                      ("1", "no.such=1", "no.such"), ("1", "retention.ms=1", "retention.ms is set twice")]:
+                                      ("1", "no.such=1", "no.such"), ("1", "retention.ms=1", "The setting retention.ms is given twice.")]:
         visit.fill(replicas=replicas, settings=settings)
         visit.confirm()
         visit.see(error)

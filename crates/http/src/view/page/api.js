@@ -1,5 +1,6 @@
 // Requests to the broker.
 import { encoded } from './address.js';
+import { sentence } from './values.js';
 
 const PATIENCE = 30000; // milliseconds, after which the broker closes a connection too
 const NO_RESPONSE = 0; // in place of a status
@@ -41,7 +42,7 @@ async function ask(path, options) {
   if (response.status === 401 && sent && sent === session.authorization) {
     Object.assign(session, { authorization: undefined, overview: undefined, loginProblem: data.error });
   }
-  if (!response.ok) throw Object.assign(new Error(data.error), { status: response.status });
+  if (!response.ok) throw Object.assign(new Error(sentence(data.error)), { status: response.status });
   return data;
 }
 

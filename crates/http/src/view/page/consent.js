@@ -1,6 +1,7 @@
 // Records that `ottla produce` would refuse, or that may have been written already, are written only after the user has ticked a box.
 import { isUnanswered, post } from './api.js';
 import { element, problem } from './elements.js';
+import { sentence } from './values.js';
 
 const MAX_DOUBTS = 3;
 const DOUBTED = 409; // the status of records that the broker writes only with consent
@@ -14,7 +15,7 @@ const checkbox = required => element('label', { class: 'check whole' },
 // For a preview. The form cannot be sent without the tick, and the next preview asks again.
 /** @type {(doubts: Set<string>) => Content} */
 export const consentTo = doubts => doubts.size > 0 && [
-  [...doubts].slice(0, MAX_DOUBTS).map(one => problem(`${one.replace(/^(a|the|this|without) /, word => word[0].toUpperCase() + word.slice(1))}.`)),
+  [...doubts].slice(0, MAX_DOUBTS).map(one => problem(sentence(one))),
   doubts.size > MAX_DOUBTS && problem(`There are ${doubts.size - MAX_DOUBTS} more problems.`),
   checkbox(true),
 ];

@@ -85,9 +85,7 @@ export async function topic([name, tab, partition, offset], query) {
         action('Produce', () => produce(name, partitions), { kind: 'primary', obstacle }),
         action('Upload', () => upload(name), { obstacle }),
         action('Add partitions', () => addPartitions(name, partitions.length), { obstacle }),
-        action('Empty', () => emptyTopic(name), {
-          kind: 'danger', obstacle: obstacle || partitions.length >= MAX_PARTITIONS && 'The topic has too many partitions for this page. Use ottla topics empty.',
-        }),
+        action('Empty', () => emptyTopic(name), { kind: 'danger', obstacle: obstacle || obstacleToEmptying(partitions) }),
         action('Delete', () => deleteTopic(name), { kind: 'danger', obstacle }),
       ],
     }),
@@ -140,6 +138,13 @@ const addPartitions = (name, old) => planDialog(`Add partitions to ${name}`, 'ad
   confirm: 'Add partitions',
   done: ({ partitions }) => `${name} has ${partitions} partitions.`,
 });
+
+/** @type {(partitions: Partition[]) => string | undefined} */
+function obstacleToEmptying(partitions) {
+  if (partitions.length >= MAX_PARTITIONS) return 'The topic has too many partitions for this page. Use ottla topics empty.';
+  const offline = partitions.find(one => one.leader === null);
+  return offline && `Partition ${offline.index} is offline.`;
+}
 
 /** @type {(name: string) => void} */
 const emptyTopic = name => planDialog(`Empty ${name}`, 'empty-topic', {

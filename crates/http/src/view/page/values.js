@@ -1,4 +1,4 @@
-// Numbers and times as text.
+// Numbers, times and reasons as text.
 
 /** @type {(value: number) => string} */
 export const number = value => value == null ? '–' : Math.round(value).toLocaleString('en');
@@ -41,3 +41,7 @@ export function shortTime(millis) {
   if (!day) return time(millis);
   return time(Date.now()).startsWith(day) ? clock : day;
 }
+
+// A plan gives its reasons as clauses. One that begins with a name keeps its spelling.
+/** @type {(clause: string) => string} */
+export const sentence = clause => clause.replace(/^(an?|the|this|no|without) /, word => word[0].toUpperCase() + word.slice(1)).replace(/(?<=[^.?])$/, '.');
