@@ -226,6 +226,15 @@ impl Schema {
         }
     }
 
+    /// Returns the values that this schema reads with another meaning than `writer` gave them, such as
+    /// microseconds that were milliseconds. A registry calls such schemas compatible.
+    pub fn changed_meanings(&self, writer: &Self, budget: &mut Budget) -> Result<Vec<String>> {
+        match (&self.0, &writer.0) {
+            (Parsed::Avro(new), Parsed::Avro(old)) => new.changed_meanings(old, budget),
+            _ => Ok(Vec::new()),
+        }
+    }
+
     /// A record as JSON. `payload` is what follows the schema's id, with Protobuf's message indexes.
     pub fn decode(&self, payload: &[u8]) -> Result<String> {
         self.decode_as(payload, Notation::Plain)

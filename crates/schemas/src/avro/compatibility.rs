@@ -1,21 +1,43 @@
 //! Whether one Avro schema reads all data of another: "Schema Resolution" in the specification. `[P]`
 //!
-//! As in Java, logical types and namespaces do not count.
+//! As in Java, logical types and namespaces do not count. A second walk over the same pairs of types finds
+//! the logical types that would read a value as another one.
 
-use super::{Fields, Kind, Schema, Type, TypeId, split_name};
+use super::{Fields, Kind, Logical, Schema, Type, TypeId, split_name};
 use crate::comparison::{Comparison, Rules, refuse};
 use crate::{Budget, Result};
 
 impl Schema {
     pub fn incompatibilities(&self, writer: &Self, budget: &mut Budget) -> Result<Vec<String>> {
-        let rules = Resolution { reader: &self.types, writer: &writer.types };
+        let rules = Resolution { reader: &self.types, writer: &writer.types, of_meanings: false };
         Comparison::run(rules, self.root, writer.root, budget)
+    }
+
+    pub fn changed_meanings(&self, writer: &Self, budget: &mut Budget) -> Result<Vec<String>> {
+        let rules = Resolution { reader: &self.types, writer: &writer.types, of_meanings: true };
+        let mut reasons = Comparison::run(rules, self.root, writer.root, budget)?;
+        let others = self.incompatibilities(writer, budget)?;
+        reasons.retain(|reason| !others.contains(reason));
+        Ok(reasons)
     }
 }
 
 struct Resolution<'a> {
     reader: &'a [Type],
     writer: &'a [Type],
+    /// True if logical types count.
+    of_meanings: bool,
+}
+
+/// Returns what the bytes or the number of a type stand for. A plain type may stand for anything, so
+/// that adding or removing a logical type is no change, except that text is never a binary number.
+fn meaning(of: &Type) -> Option<String> {
+    match (of.logical, &of.kind) {
+        (_, Kind::String) => Some("text".to_owned()),
+        (Some(Logical::Decimal { scale, .. }), _) => Some(format!("a decimal with scale {scale}")),
+        (Some(_), _) => of.notes.properties.get("logicalType")?.as_str().map(str::to_owned),
+        (None, _) => None,
+    }
 }
 
 impl Rules for Resolution<'_> {
@@ -42,6 +64,12 @@ impl Rules for Resolution<'_> {
                     ours.trim(),
                     theirs.trim()
                 );
+            }
+            _ if this.rules.of_meanings
+                && let (Some(ours), Some(theirs)) = (meaning(reader), meaning(writer))
+                && ours != theirs =>
+            {
+                refuse!(this, "a value that was written as {theirs} would be read as {ours}");
             }
             (Kind::Array(ours), Kind::Array(theirs)) | (Kind::Map(ours), Kind::Map(theirs)) => {
                 this.require("*", *ours, *theirs)?;
@@ -102,6 +130,11 @@ impl Comparison<'_, Resolution<'_>> {
             refuse!(self, "the reader's union has no branch for the writer's {}", writer.label());
             return Ok(());
         };
+        // A reader takes a branch of the writer's own type before one that it could be promoted to.
+        let own = candidates.iter().find(|it| self.rules.reader[**it].label() == writer.label());
+        if let Some(own) = own.filter(|_| self.rules.of_meanings) {
+            return self.require("", *own, writer_id);
+        }
         for other in others {
             if self.reads(*other, writer_id)? {
                 return Ok(());

@@ -151,3 +151,40 @@ fn other_notations_are_encoded_and_losses_refused() {
         );
     }
 }
+
+#[test]
+fn a_logical_type_must_keep_the_meaning_of_values() {
+    let parsed = |text: &str| {
+        let kind = match text.split_once(' ') {
+            Some((kind, "decimal")) => {
+                format!("{{'type':'{kind}','logicalType':'decimal','precision':9}}")
+            }
+            Some((kind, name)) => format!("{{'type':'{kind}','logicalType':'{name}'}}"),
+            None => text.to_owned(),
+        };
+        let items = format!("['null',{{'type':'array','items':{kind}}}]");
+        valid(Format::Avro, &record("R", &items))
+    };
+    for [old, new, verdict] in rows(
+        "long timestamp-millis | long timestamp-micros | changes
+         long timestamp-micros | long timestamp-nanos | changes
+         long timestamp-millis | long local-timestamp-millis | changes
+         int time-millis | long time-micros | changes
+         int date | long timestamp-millis | changes
+         bytes decimal | {'type':'bytes','logicalType':'decimal','precision':9,'scale':2} | changes
+         bytes decimal | bytes big-decimal | changes
+         bytes decimal | 'string' | changes
+         string uuid | bytes decimal | changes
+         long timestamp-millis | ['double',{'type':'long','logicalType':'timestamp-micros'}] | changes
+         bytes decimal | {'type':'bytes','logicalType':'decimal','precision':12,'scale':0} | keeps
+         'long' | long timestamp-millis | keeps
+         int date | 'long' | keeps
+         'string' | string uuid | keeps
+         'string' | 'bytes' | keeps",
+    ) {
+        let (writer, reader) = (parsed(old), parsed(new));
+        assert_eq!(reasons(&reader, &writer), "", "{new} reads {old}");
+        let found = reader.changed_meanings(&writer, &mut Budget::default()).unwrap();
+        assert_eq!(found.len(), usize::from(verdict == "changes"), "{old} to {new}: {found:?}");
+    }
+}
