@@ -229,9 +229,9 @@ class Tasks:
         page.open_record(1)
         page.see('"age": 37', "people-value, version 2")
         page.go("schemas/people-value", "Versions 2")
-        page.act("Delete", "Version 2 will be deleted")
+        page.act("Delete", "Delete version 2")
         page.see("Versions 1")
-        page.act("Delete", "1 version will be deleted", version="")
+        page.act("Delete", "with its 1 version", version="")
         page.see("No subjects yet")
 
     def an_edited_record_keeps_its_protobuf_message(self):

@@ -79,6 +79,48 @@ fn a_reset_refuses_mistakes_and_then_changes_no_group() {
 }
 
 #[test]
+fn a_reset_works_out_what_it_can_know() {
+    let tools = with_group();
+    let reset =
+        |options| tools.run(&format!("groups reset-offsets g {options} --export --execute"), "");
+    let shifted = reset("--topic t --shift-by 1");
+    assert_eq!(
+        shifted.err,
+        "The group has no offset in partition t-1, so none is shifted there.\n"
+    );
+    assert_eq!(shifted.ok(), "t,0,2\n");
+    reset("--topic t:0,1 --shift-by -1").fails(1, "Cannot shift offset for partition t-1");
+    assert_eq!(reset("--all-topics --to-earliest").ok(), "t,0,0\nt,1,0\nt,2,0\n");
+    tools.out("topics empty t");
+    assert_eq!(reset("--topic t --to-offset 0").ok(), "t,0,3\nt,1,3\nt,2,0\n");
+    reset("--topic t:0 --to-offset 1").fails(1, "--nearest");
+}
+
+#[test]
+fn a_deletion_can_be_repeated_and_no_tip_widens_it() {
+    let tools = with_group();
+    tools.out("share-groups reset-offsets --group s --create --topic t --to-earliest --execute");
+    for line in ["groups delete-offsets g --topic t", "share-groups delete-offsets s --topic t"] {
+        assert_eq!(tools.json(line)["partitions"][0], json!({"topic": "t", "partition": 0}));
+        tools.run(line, "").fails(1, "--if-exists");
+        assert_eq!(tools.out(&format!("{line} --topic absent --if-exists")), "");
+    }
+    for (line, wider) in [
+        ("groups delete --groups g", "all-groups"),
+        ("groups delete --al g", "all-groups"),
+        ("groups delete-offset g", "'delete'"),
+        ("streams-groups delete g --delete-topic t", "internal-topics"),
+        ("streams-groups delete-offsets g --all-topic t", "all-input-topics"),
+    ] {
+        let done = tools.run(line, "");
+        assert!(done.code == Some(2) && !done.err.contains(wider), "{line}: {done:?}");
+    }
+    tools.run("share-groups delete g s --if-exists", "").fails(1, "no share group 'g'");
+    assert_eq!(tools.json("groups delete --group g")["groups"], json!(["g"]));
+    assert_eq!(tools.json("groups list")[0]["name"], "s");
+}
+
+#[test]
 fn a_reset_from_a_file_takes_the_lines_that_are_asked_for() {
     let tools = with_group();
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -126,13 +168,16 @@ fn a_streams_group_loses_only_its_internal_topics() {
             Client::connect(tools.0.address).call(0, &request);
         assert_eq!(done.error_code, 0, "{done:?}");
     }
-    let lag =
-        || tools.out("streams-groups describe g").split_whitespace().last().map(str::to_owned);
+    let lag = || tools.json("streams-groups describe g")[0]["offsets"][0]["lag"].take();
     let reset = "streams-groups reset-offsets g --all-input-topics --to-earliest --execute";
     tools.run(&format!("{reset} --delete-internal-topic t"), "").fails(1, "not an internal topic");
-    assert_eq!(lag().as_deref(), Some("2"));
+    let preview = reset.replace("--execute", "--dry-run --delete-all-internal-topics");
+    assert!(tools.run(&preview, "").err.contains("Delete the internal topic g-counts-changelog."));
+    let deletion = tools.json("streams-groups delete g --delete-all-internal-topics --dry-run");
+    assert_eq!(deletion["steps"][1], "Delete the internal topic g-counts-changelog.");
+    assert_eq!(lag(), 2);
     tools.out(&format!("{reset} --delete-internal-topic g-counts-changelog"));
-    assert_eq!(lag().as_deref(), Some("3"));
+    assert_eq!(lag(), 3);
     assert_eq!(tools.out("topics list --exclude-internal"), "t\n");
 }
 

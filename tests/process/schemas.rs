@@ -75,7 +75,7 @@ fn schemas_are_registered_checked_listed_and_shown() {
     }
     registry.run("schemas show typo", "").fails(1, "404");
     registry.run("schemas register b -", AVRO).fails(2, "--type");
-    registry.run("schemas register b - -t avro", "{").fails(1, "422");
+    registry.run("schemas register b - -t avro", "{").fails(1, "Invalid schema");
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn subjects_and_versions_are_deleted_softly_unless_permanent() {
         "Deleted version 2 of subject a/ü.\n"
     );
     assert_eq!(registry.json("schemas list")[0]["version"], 1);
-    registry.run("schemas delete a/ü --version 2", "").fails(1, "404");
+    registry.run("schemas delete a/ü --version 2", "").fails(1, "has no version 2");
     assert_eq!(registry.out("schemas delete a/ü"), "Deleted subject a/ü.\n");
     assert_eq!(registry.json("schemas list"), json!([]));
     assert!(registry.out("consume t -e --decode").contains(r#""age":0"#));
@@ -120,9 +120,58 @@ fn subjects_and_versions_are_deleted_softly_unless_permanent() {
     registry.run("schemas register used - -t avro", AVRO).ok();
     let user = r#"{"type":"record","name":"U","fields":[{"name":"p","type":"P"}]}"#;
     registry.run("schemas register user - -t avro -r P=used:1", user).ok();
-    registry.run("schemas delete used --if-exists --permanent", "").fails(1, "422");
+    registry.run("schemas delete used --if-exists --permanent", "").fails(1, "refers to it");
     registry.out("schemas delete user");
-    registry.run("schemas delete used --permanent", "").fails(1, "but not permanently");
+    registry.run("schemas delete used --permanent", "").fails(1, "refers to it");
+    assert_eq!(registry.json("schemas list")[0]["subject"], "used");
+}
+
+#[test]
+fn a_dry_run_shows_the_steps_and_refuses_what_the_registry_would() {
+    let registry = Registry::start();
+    let steps = |line: &str, input: &str| -> Value {
+        let printed = registry.run(&format!("schemas {line} --json"), input).ok();
+        serde_json::from_str::<Value>(&printed).unwrap()["steps"].take()
+    };
+    let added = json!(["Register the schema as a new version of the subject s."]);
+    assert_eq!(steps("register s - -t avro --dry-run", AVRO), added);
+    assert_eq!(registry.json("schemas list"), json!([]));
+    assert_eq!(steps("register s - -t avro", AVRO), added);
+    assert_eq!(steps("register s - -t avro", AVRO), json!([]));
+    registry.run("schemas register s - -t avro --dry-run", "\"int\"").fails(1, "not compatible");
+    let level =
+        json!(["Set the compatibility level of the subject s to NONE. It is BACKWARD now."]);
+    assert_eq!(steps("compatibility s none --dry-run", ""), level);
+    assert_eq!(steps("compatibility s none", ""), level);
+    // A subject's own versions may refer to each other.
+    registry.run("schemas register s - -t avro -r P=s:1", r#"["null","P"]"#).ok();
+    registry.run("schemas delete s --version 1 --dry-run", "").fails(1, "refers to it");
+    let deleted =
+        "Delete the subject s with its 2 versions. Records that use it can still be read.";
+    assert_eq!(steps("delete s --dry-run", ""), json!([deleted]));
+    assert_eq!(registry.json("schemas delete s")["versions"], json!([1, 2]));
+    assert_eq!(steps("delete s --if-exists", ""), json!([]));
+}
+
+#[test]
+fn a_check_refuses_a_logical_type_that_changes_values_although_the_registry_takes_it() {
+    let registry = Registry::start();
+    let price = |scale: u8| {
+        let decimal =
+            json!({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": scale});
+        json!({"type": "record", "name": "R", "fields": [{"name": "price", "type": decimal}]})
+            .to_string()
+    };
+    registry.run("schemas register s - -t avro", &price(2)).ok();
+    let reason = "/price: a value that was written as a decimal with scale 2 would be read as";
+    registry.run("schemas check s - -t avro", &price(4)).fails(1, reason);
+    let registered = registry.run("schemas register s - -t avro", &price(4));
+    assert!(registered.err.contains(reason) && registered.ok() == "2\n");
+    registry.run("schemas check s - -t avro", &price(4)).ok();
+    registry.out("schemas compatibility s BACKWARD_TRANSITIVE");
+    registry.run("schemas check s - -t avro", &price(4)).fails(1, "version 1");
+    registry.out("schemas compatibility s NONE");
+    registry.run("schemas check s - -t avro", &price(3)).ok();
 }
 
 #[test]

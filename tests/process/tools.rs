@@ -314,8 +314,12 @@ fn a_reset_without_execute_is_a_preview_and_a_dry_run_never_deletes() {
         "\nThis is a preview, and no offset was changed. To apply it, add --execute.\n"
     );
     assert_eq!(preview.ok(), tools.out("groups reset-offsets g --topic t:0 --to-latest --dry-run"));
-    tools.run("groups delete g --dry-run", "").fails(2, "--dry-run");
-    tools.run("groups delete-offsets g --topic t --dry-run", "").fails(2, "--dry-run");
+    for (line, step) in [
+        ("delete g", "Delete the group g with its offsets in 1 partition.\n"),
+        ("delete-offsets g --topic t", "Delete the offsets of the group g in 1 partition of t.\n"),
+    ] {
+        assert_eq!(tools.run(&format!("groups {line} --dry-run"), "").ok(), step);
+    }
     assert_eq!(tools.json("groups describe g")[0]["offsets"][0]["offset"], 1);
 }
 
@@ -327,7 +331,6 @@ fn a_verb_refuses_kafkas_spellings_and_changes_nothing() {
     for line in [
         "groups delete --all-groups=false",
         "groups delete --all-groups --state Stable",
-        "groups delete --group g",
         "groups delete-offsets g other --topic t",
         "groups reset-offsets g --topic t:0 --to-latest --execute=false",
         "groups reset-offsets g --topic t:0 --to-latest --exec",

@@ -56,7 +56,7 @@ def only_a_missing_group_is_no_error_with_if_exists(broker: LocalBroker) -> None
         again = broker.run(f"{tool} delete {group} --if-exists")
         same(again.stdout + again.stderr, "")
         broker.run(f"{tool} delete {group}", code=1)
-        expect("'busy' could not", broker.run(f"{tool} delete busy --if-exists", code=1).stderr)
+        expect("'busy'", broker.run(f"{tool} delete busy --if-exists", code=1).stderr)
         expect("if-exists", broker.run(f"{tool} describe busy --if-exists", code=2).stderr)
 
 

@@ -88,7 +88,7 @@ class Source:
         messages = self.ottla(self.export_line, url)
         return messages, {str(path): path.read_text() for path in folder.rglob("*") if path.is_file()}
 
-    def failing(self, *responses: Response) -> Gateway:
+    def failing(self, *responses: Response | None) -> Gateway:
         script = iter(responses)
         return Gateway(self.port, lambda _: next(script, None))
 
@@ -97,13 +97,14 @@ def reads_are_retried_within_limits(source: Source) -> None:
     show = "schemas show a"
     for line, responses, code, requests in (
         (show, [Response(status) for status in (429, 500, 0, 429, 502, 503)], 0, 7),
-        ("schemas check a - -t avro", [Response(503)], 0, 3),
+        ("schemas check a - -t avro", [Response(503)], 0, 4),
         (show, [Response(503)] * 9, 1, 5),
         (show, [Response(429, retry_after="soon")], 0, 2),
         (show, [Response(429, retry_after=str(2**64 - 1))], 1, 1),
         (show, [Response(503, retry_after=formatdate(time.time() + 3600, usegmt=True))], 1, 1),
         (show, [Response(401)], 1, 1),
-        ("schemas register a - -t avro", [Response(503)], 1, 1),
+        # The look-up of the plan passes, and the change is not repeated.
+        ("schemas register a - -t avro", [None, Response(503)], 1, 2),
     ):
         with source.failing(*responses) as gateway:
             source.ottla(line, gateway.url, code=code)

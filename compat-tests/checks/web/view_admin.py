@@ -77,6 +77,29 @@ def a_reset_previews_again_if_the_offsets_have_changed(visit: Visit) -> None:
     visit.see("Reset the offsets of movers.", "Lag 2 Type")
 
 
+def a_lag_says_which_records_are_gone(visit: Visit) -> None:
+    visit.broker.run("produce emptied", "record\n" * 10)
+    visit.broker.run("groups reset-offsets late --create --topic emptied --to-offset 2 --execute")
+    visit.broker.run("topics empty emptied")
+    visit.go("groups/late", "Lag 8 8 deleted unread", "those records are gone")
+    visit.use("Reset offsets")
+    visit.fill(to="offset", offset="99")
+    visit.see("Offset 99 is outside partition emptied-0")
+    visit.fill(nearest="true")
+    visit.confirm("emptied-0 2 10")
+    visit.see("Lag 0 Type")
+
+
+def a_referenced_schema_is_refused_in_the_preview(visit: Visit) -> None:
+    visit.broker.run("schemas register part - --type avro", schema("a"))
+    visit.broker.run("schemas register whole - --type avro --reference R=part:1", '["null", "R"]')
+    visit.go("schemas/part", "Versions 1")
+    visit.use("Delete")
+    visit.see("in the subject whole refers to it")
+    visit.expect("dialog button:disabled", ["Delete"])
+    visit.browser.press(ESCAPE)
+
+
 def a_double_press_confirms_nothing(visit: Visit) -> None:
     visit.broker.run("topics create twice --partitions 2")
     visit.go("topics/twice", "Partitions 2")
@@ -260,10 +283,10 @@ def an_older_schema_is_not_registered_again(visit: Visit) -> None:
     visit.see("No version was added, because this schema is already version 1.")
     visit.use("Delete")
     visit.fill(version="")
-    visit.see("2 versions will be deleted")
+    visit.see("with its 2 versions")
     post(visit.address, "register-schema", name="again-value", schema=json.dumps({"schema": schema("a", "b", "c")}))
     visit.confirm()
-    visit.see("changed since the preview", "3 versions will be deleted")
+    visit.see("changed since the preview", "with its 3 versions")
 
 
 def offsets_are_not_called_records(visit: Visit) -> None:
@@ -358,8 +381,9 @@ def an_external_registry_refuses(visit: Visit) -> None:
         registry.behavior = 200
         page.use("far-value")
         page.use("Delete")
+        page.see("Delete version 1")
         registry.behavior = 403
-        page.confirm("Version 1 will be deleted")
+        page.confirm()
         page.see("Not today")
 
 
@@ -380,7 +404,8 @@ def an_external_registry_hangs(visit: Visit) -> None:
         require(time.monotonic() - start < 4, "the other pages wait for the registry")
 
 
-STEPS = [a_reset_previews_again_if_the_offsets_have_changed, a_double_press_confirms_nothing, a_dialog_does_not_replace_what_another_client_has_changed,
+STEPS = [a_reset_previews_again_if_the_offsets_have_changed, a_lag_says_which_records_are_gone, a_referenced_schema_is_refused_in_the_preview,
+         a_double_press_confirms_nothing, a_dialog_does_not_replace_what_another_client_has_changed,
          a_new_user_gets_an_enabled_mechanism, a_new_password_replaces_all_credentials,
          an_acl_that_cannot_match_is_refused, the_names_of_an_acl_are_trimmed, a_chart_leaves_out_hidden_topics, an_unknown_setting_is_refused,
          a_static_setting_cannot_be_emptied, a_read_only_setting_has_no_edit_button, an_untouched_secret_is_kept, enter_saves_a_setting_at_once,

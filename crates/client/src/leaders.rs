@@ -83,25 +83,6 @@ pub(super) fn ask_all_leaders<T>(
     Ok(results)
 }
 
-/// Those of the partitions that exist and have no leader.
-pub fn without_leader(
-    client: &mut Client,
-    names: &SortedSet<TopicPartition>,
-) -> Result<SortedSet<TopicPartition>, ClientError> {
-    let all = client.retry(|client| leaders(client, names))?.into_iter();
-    let offline = all.filter(|(leader, _)| *leader == Err(ErrorCode::LeaderNotAvailable));
-    Ok(offline.flat_map(|(_, names)| names).collect())
-}
-
-/// Those of the partitions that exist and have a leader.
-pub fn with_leader(
-    client: &mut Client,
-    names: &SortedSet<TopicPartition>,
-) -> Result<SortedSet<TopicPartition>, ClientError> {
-    let all = client.retry(|client| leaders(client, names))?.into_iter();
-    Ok(all.filter(|(leader, _)| leader.is_ok()).flat_map(|(_, names)| names).collect())
-}
-
 /// A leader and its partitions, or why they have none.
 type Led = (Result<i32, ErrorCode>, Vec<TopicPartition>);
 

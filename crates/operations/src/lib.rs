@@ -13,6 +13,8 @@
 //! | create, change, empty or delete topics | [`topics`] |
 //! | read or change configs | [`configs`] |
 //! | manage SCRAM users, ACLs or quotas | [`users`], [`acls`], [`quotas`] |
+//! | reset or delete offsets, or delete groups | [`groups`] |
+//! | register, check or delete schemas | [`schemas`] |
 
 pub mod acls;
 pub mod apply;
@@ -20,8 +22,10 @@ mod batches;
 pub mod change;
 pub mod configs;
 pub mod copy;
+pub mod groups;
 pub mod plan;
 pub mod quotas;
+pub mod schemas;
 pub mod topics;
 pub mod typed;
 pub mod users;

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::json_output::object;
 use crate::{Console, Failure};
 
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Copy, Debug, Default, Args)]
 pub struct ChangeOptions {
     /// Check everything and print the steps, but change nothing.
     #[arg(long)]

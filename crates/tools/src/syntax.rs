@@ -252,6 +252,7 @@ fn run_native(
             format!("a command is missing\n\n{}", error.render()).trim_end().into(),
         ));
     }
+    drop_wider_tips(&mut error);
     if error.kind() == ErrorKind::UnknownArgument {
         let option = context(&error, ContextKind::InvalidArg).concat();
         if let Some(tip) = foreign_options::tip(tool.name, &option) {
@@ -266,6 +267,21 @@ fn run_native(
         error.insert(ContextKind::InvalidArg, ContextValue::String(argument));
     }
     Err(Failure::Usage(error.render().to_string().trim_start_matches("error: ").trim_end().into()))
+}
+
+/// Removes the tips that would turn a typing error into a wider deletion than the one that was meant.
+fn drop_wider_tips(error: &mut clap::Error) {
+    let option = context(error, ContextKind::SuggestedArg).concat();
+    if ["--all-", "--delete-", "--permanent"].iter().any(|wide| option.starts_with(wide)) {
+        // The usage line has that option too.
+        error.remove(ContextKind::Usage);
+        error.remove(ContextKind::SuggestedArg);
+    }
+    let mut verbs = context(error, ContextKind::SuggestedSubcommand);
+    if verbs.iter().any(|verb| verb.ends_with("-offsets")) {
+        verbs.retain(|verb| verb != "delete");
+        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(verbs));
+    }
 }
 
 /// The text for errors of usage, and the result.

@@ -274,6 +274,44 @@ impl Registration {
         Ok(None)
     }
 
+    /// Returns the version that has each of the [`subjects`](Self::subjects)' schemas, if there is one.
+    pub fn registered_versions(
+        &self,
+        registry: &RegistryClient<'_>,
+    ) -> Result<Vec<Option<i32>>, RegistryError> {
+        let mut versions = Vec::new();
+        for subject in self.subjects() {
+            versions.push(self.look_up(registry, &subject, &versions)?.and_then(|it| it.version));
+        }
+        Ok(versions)
+    }
+
+    /// Returns the values that change their meaning between the schema and those of the subject's
+    /// `versions` that its level compares it with, or `None` if there are none.
+    pub fn changed_meanings(
+        &self,
+        registry: &RegistryClient<'_>,
+        versions: &[i32],
+    ) -> Result<Option<Vec<String>>, RegistryError> {
+        if self.format != Format::Avro || versions.is_empty() {
+            return Ok(None);
+        }
+        let level = match registry.compatibility(&self.subject) {
+            Err(error) if !error.is_outage() => "FULL".to_owned(),
+            level => level?,
+        };
+        if level == "NONE" {
+            return Ok(None);
+        }
+        let new = match self.next_request(&[]).filter(|_| self.units.len() == 1) {
+            Some(only) => {
+                registry.load(&SchemaVersion { subject: Some(self.subject.clone()), ..only })?.0
+            }
+            None => self.schema()?,
+        };
+        by_level(registry, &self.subject, &level, versions, &new, &Schema::changed_meanings)
+    }
+
     /// For the unit after those with these versions. `None` if one that it uses is not registered.
     fn next_request(&self, versions: &[Option<i32>]) -> Option<SchemaVersion> {
         let unit = &self.units[versions.len()];
@@ -345,14 +383,30 @@ fn compare(
     let level = config["compatibilityLevel"].as_str().unwrap_or("BACKWARD");
     let policy =
         if config["compatibilityPolicy"] == "LENIENT" { Policy::Lenient } else { Policy::Strict };
+    by_level(registry, subject, level, &versions, new, &|reader, writer, budget| {
+        reader.incompatibilities(writer, policy, budget)
+    })
+}
+
+/// Returns why a reader's schema does not fit a writer's.
+type Judge<'j> = dyn Fn(&Schema, &Schema, &mut Budget) -> Result<Vec<String>, SchemaError> + 'j;
+
+/// Judges a schema with the versions and in the directions that the level names.
+fn by_level(
+    registry: &RegistryClient<'_>,
+    subject: &str,
+    level: &str,
+    versions: &[i32],
+    new: &Schema,
+    judge: &Judge<'_>,
+) -> Result<Option<Vec<String>>, RegistryError> {
     let count =
         if level.ends_with("TRANSITIVE") { usize::MAX } else { usize::from(level != "NONE") };
-    for number in versions.into_iter().rev().take(count) {
+    for &number in versions.iter().rev().take(count) {
         let (old, _) = registry.load(&registry.version(subject, Some(number))?)?;
         for (direction, reader, writer) in [("BACKWARD", new, &old), ("FORWARD", &old, new)] {
             if level.starts_with(direction) || level.starts_with("FULL") {
-                let mut reasons =
-                    reader.incompatibilities(writer, policy, &mut Budget::default())?;
+                let mut reasons = judge(reader, writer, &mut Budget::default())?;
                 if !reasons.is_empty() {
                     reasons.insert(
                         0,

@@ -1,11 +1,10 @@
 //! What the page can change if `ottla.http.view.write.enable` is set: topics and their settings,
 //! records, groups and their offsets, schemas, ACLs, users and quotas.
 //!
-//! The routes for topics, settings, ACLs, users and quotas return the `steps` of their plan. With `check=true` they
-//! change nothing, and the dialog shows those steps as its preview.
+//! With `check=true` a route changes nothing, and returns what the dialog shows as its preview, such as the `steps`
+//! of its plan.
 
 use hyper::StatusCode;
-use ottla_client::groups;
 use ottla_config::keys;
 use ottla_operations::acls::AclPlan;
 use ottla_operations::change::Change;
@@ -15,7 +14,7 @@ use ottla_operations::topics::{
 };
 use ottla_operations::typed::trimmed;
 use ottla_protocol::ErrorCode;
-use ottla_security::acl::ResourceType::{Cluster, Group};
+use ottla_security::acl::ResourceType::Cluster;
 use ottla_security::acl::{CLUSTER_NAME, Operation};
 use ottla_types::uuid_text;
 use serde::Deserialize;
@@ -53,20 +52,21 @@ pub fn apply(source: &mut Source<'_>, change: &str, form: &str) -> Result<Value,
         let reason = "This page can only read: ottla.http.view.write.enable is false.";
         return Err(Refusal::new(StatusCode::FORBIDDEN, reason));
     }
-    let done = match change {
+    match change {
         // POST /api/check-schema name [schema] [files]: Explains why a subject would refuse a schema. This route changes nothing, so it also works in a read-only web UI.
-        "check-schema" => return schemas::check(source, &parsed(form)?),
-        // POST /api/register-schema name [schema] [files]: Adds a version to a subject. Pass either `schema`, the JSON that the registry accepts, or `files`, schema files whose references are registered too.
-        "register-schema" => return schemas::register(source, &parsed(form)?),
+        "check-schema" => schemas::check(source, &parsed(form)?),
+        // POST /api/register-schema name [schema] [files] [check]: Adds a version to a subject. Pass either `schema`, the JSON that the registry accepts, or `files`, schema files whose references are registered too.
+        "register-schema" => schemas::register(source, &parsed(form)?),
         // POST /api/resend name topic ranges [topic-id] [check] [anyway]: Copies the next committed records to the topic `name`, with the current time, and returns the ranges that are left as `rest`. Write `ranges` as `PARTITION:START:END,…`. It takes the filters of `/api/count`. With `check=true`, it writes nothing and returns `choices` and `doubts`. Records with doubts need `anyway=true`.
-        "resend" => return super::resend::send(source, form),
-        // POST /api/delete-schema name [version] [versions]: Deletes a subject or one version. If you pass `versions`, such as `1,2`, the subject must have exactly these. Existing records can still be decoded.
+        "resend" => super::resend::send(source, form),
+        // POST /api/delete-schema name [version] [versions] [check]: Deletes a subject or one version, unless another schema refers to it. If you pass `versions`, such as `1,2`, the subject must have exactly these. Existing records can still be decoded.
         "delete-schema" => schemas::delete(source, &parsed(form)?),
-        // POST /api/reset-offsets name to [at] [topic] [partition] [offsets]: Resets a group's offsets. `to` is `earliest`, `latest`, `offset`, `time`, `shift` or `offsets`. Write `offsets` as `TOPIC:PARTITION:OLD:NEW,…`. If an old offset has changed, the status is 412.
+        // POST /api/delete-group name [partitions] [check]: Deletes a group, unless it has offsets in more than this number of `partitions`.
+        "delete-group" => super::groups::delete(source, &parsed(form)?),
+        // POST /api/reset-offsets name to [at] [topic] [partition] [nearest] [offsets] [check]: Resets a group's offsets, by the rules of `ottla groups reset-offsets`. `to` is `earliest`, `latest`, `offset`, `time`, `shift` or `offsets`. Write `offsets` as `TOPIC:PARTITION:OLD:NEW,…`. If an old offset has changed, the status is 412.
         "reset-offsets" => resets::apply(source, &parsed(form)?),
-        _ => return apply_to_security(source, change, form),
-    };
-    done.map(|()| json!({}))
+        _ => apply_to_security(source, change, form),
+    }
 }
 
 fn apply_to_security(source: &mut Source<'_>, change: &str, form: &str) -> Result<Value, Refusal> {
@@ -105,12 +105,6 @@ fn apply_to_resource(
         return Err(Refusal::new(StatusCode::CONFLICT, reason));
     }
     let plan: &dyn Plan = match change {
-        // POST /api/delete-group name: Deletes a group.
-        "delete-group" => {
-            source.require(Operation::Delete, Group, &form.name)?;
-            groups::delete(&mut source.client, &form.name)?;
-            return Ok(json!({}));
-        }
         // POST /api/set-broker-setting name key [value] [old] [check]: Sets or removes a broker setting, unless its value differs from `old`. `name` is the broker's id.
         "set-broker-setting" => {
             // The plan reads the settings of another broker as this node.

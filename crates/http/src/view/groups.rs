@@ -1,4 +1,4 @@
-//! Groups: the list of them, those that read a topic, and the members and offsets of one.
+//! Groups: the list of them, those that read a topic, the members and offsets of one, and its deletion.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use ottla_client::groups::{Group, GroupMember, GroupType};
 use ottla_client::leaders::by_topic;
-use ottla_client::share_groups::{StartOffset, start_offsets};
 use ottla_client::streams_groups::Tasks;
 use ottla_client::{ClientError, groups, streams_groups};
 use ottla_diagnostics::Diagnostics;
 use ottla_metadata::cluster::ClusterImage;
+use ottla_operations::groups::progress::{self, Lag, Positions, Progress};
+use ottla_operations::groups::{Selection, delete};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 use ottla_security::acl::{Operation, ResourceType};
@@ -47,58 +48,22 @@ struct Row {
     uncommitted: usize,
     /// Partitions whose committed offset is beyond their end.
     beyond: usize,
+    /// The part of `lag` that was deleted before the group came to it.
+    gone: i64,
 }
 
-/// How far a group has come in a partition.
-#[derive(Clone, Copy)]
-pub enum Progress {
-    Committed(i64),
-    /// In a share group; `None` until a member has fetched.
-    Shared(Option<StartOffset>),
-    /// The state of a share group cannot be read.
-    Unknown,
+fn lag(name: &TopicPartition, progress: &Positions, ends: &Ends) -> Option<Lag> {
+    let log = ends.start(name).zip(ends.end(name)).map(|(start, end)| start..end);
+    Lag::of(progress.get(name).copied(), log)
 }
 
-impl Progress {
-    pub fn offset(self) -> Option<i64> {
-        match self {
-            Self::Committed(offset) => Some(offset),
-            Self::Shared(start) => start.map(|start| start.offset),
-            Self::Unknown => None,
-        }
-    }
-}
-
-/// What is known of a group's lag in a partition.
-#[derive(Clone, Copy, PartialEq)]
-enum Lag {
-    Exact(i64),
-    /// The group has no offset. It may be stuck on the first record, or have begun at the end.
-    AtMost(i64),
-    Unknown,
-}
-
-impl Lag {
-    /// `[P]`
-    fn of(name: &TopicPartition, progress: Option<Progress>, ends: &Ends) -> Self {
-        let lag = match progress {
-            Some(Progress::Committed(offset)) => {
-                ends.end(name).map(|end| Self::Exact(end.saturating_sub(offset).max(0)))
-            }
-            Some(Progress::Shared(Some(start))) => start.lag.map(Self::Exact),
-            Some(Progress::Unknown) => None,
-            Some(Progress::Shared(None)) | None => match ends.count(name) {
-                Some(0) => Some(Self::Exact(0)),
-                count => count.map(Self::AtMost),
-            },
-        };
-        lag.unwrap_or(Self::Unknown)
-    }
-
-    fn records(self) -> Option<i64> {
-        match self {
-            Self::Exact(records) | Self::AtMost(records) => Some(records),
-            Self::Unknown => None,
+impl<'a> Source<'a> {
+    /// Returns a test for the topics that the user may describe, which a plan can use beside the client.
+    pub(super) fn visible_topics(&self) -> impl Fn(&str) -> bool + use<'a> {
+        let (parts, user) = (&self.broker.parts, self.user.clone());
+        move |topic| {
+            let address = user.address.ip();
+            parts.allows(user.principal(), address, Operation::Describe, ResourceType::Topic, topic)
         }
     }
 }
@@ -107,7 +72,7 @@ struct Found {
     listed: ListedGroup,
     /// `None` if the group cannot be described.
     members: Option<Vec<GroupMember>>,
-    progress: SortedMap<TopicPartition, Progress>,
+    progress: Positions,
 }
 
 impl Found {
@@ -119,7 +84,7 @@ impl Found {
 
 /// These partitions, and the others of their topics: a member that has stopped before its first
 /// commit in one leaves no trace there.
-pub fn whole_topics(
+fn whole_topics(
     image: &ClusterImage,
     mut names: SortedSet<TopicPartition>,
 ) -> SortedSet<TopicPartition> {
@@ -168,18 +133,12 @@ fn hide_topics(
 }
 
 /// The offsets of a group in the topics that the user may describe.
-pub fn progress(
+fn progress(
     source: &mut Source<'_>,
     group: &str,
     kind: GroupType,
-) -> Result<SortedMap<TopicPartition, Progress>, ClientError> {
-    let mut all: SortedMap<_, _> = if kind == GroupType::Share {
-        let starts = start_offsets(&mut source.client, group)?.into_iter();
-        starts.map(|(name, it)| (name, it.map_or(Progress::Unknown, Progress::Shared))).collect()
-    } else {
-        let committed = groups::committed(&mut source.client, group)?.into_iter();
-        committed.map(|(name, it)| (name, Progress::Committed(it.offset))).collect()
-    };
+) -> Result<Positions, ClientError> {
+    let mut all = progress::of_group(&mut source.client, group, kind)?;
     all.retain(|name, _| source.may_describe_topic(&name.topic));
     Ok(all)
 }
@@ -209,10 +168,7 @@ fn look_up(source: &mut Source<'_>, group: ListedGroup) -> Result<Found, Refusal
     let described = groups::describe_as(&mut source.client, name, kind);
     let members = described.and_then(|it| hide_topics(source, name, it)).ok().map(|it| it.members);
     // An error here must not look like a group without lag.
-    let progress = match progress(source, name, kind) {
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => SortedMap::new(),
-        progress => progress?,
-    };
+    let progress = progress(source, name, kind)?;
     Ok(Found { listed: group, members, progress })
 }
 
@@ -264,16 +220,17 @@ fn rows(source: &mut Source<'_>, found: &[Found]) -> Result<Vec<Row>, Refusal> {
 fn row(image: &ClusterImage, group: &Found, ends: &Ends) -> Row {
     let Found { listed, members, progress } = group;
     let names = whole_topics(image, group.partitions().cloned().collect());
-    let lags = Vec::from_iter(names.iter().map(|it| Lag::of(it, progress.get(it).copied(), ends)));
+    let lags = Vec::from_iter(names.iter().map(|it| lag(it, progress, ends)));
     Row {
         name: listed.group_id.to_string(),
         kind: type_of(listed).name(),
         state: listed.group_state.to_string(),
         members: members.as_ref().map(Vec::len),
         topics: names.iter().map(|name| &name.topic).collect::<SortedSet<_>>().len(),
-        lag: lags.iter().filter_map(|lag| lag.records()).sum(),
-        unknown: lags.iter().filter(|lag| **lag == Lag::Unknown).count(),
-        uncommitted: lags.iter().filter(|lag| matches!(lag, Lag::AtMost(_))).count(),
+        lag: lags.iter().flatten().map(|lag| lag.offsets).sum(),
+        gone: lags.iter().flatten().map(|lag| lag.gone).sum(),
+        unknown: lags.iter().filter(|lag| lag.is_none()).count(),
+        uncommitted: lags.iter().flatten().filter(|lag| !lag.is_exact).count(),
         beyond: (progress.iter())
             .filter(|(name, it)| ends.end(name).is_some_and(|end| it.offset() > Some(end)))
             .count(),
@@ -327,6 +284,8 @@ struct Partition {
     committed: Option<i64>,
     end: Option<i64>,
     lag: Option<i64>,
+    /// The part of `lag` that was deleted before the group came to it.
+    gone: i64,
     /// There is a lag, but nobody tells it.
     unknown: bool,
     /// Without an offset: the number of its records, which the lag cannot exceed.
@@ -353,18 +312,18 @@ pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, R
     let ends = Ends::of(source, names.iter().cloned())?;
     names.retain(|name| own.contains(name) || ends.count(name) != Some(0));
     let partitions = names.iter().map(|name| {
-        let progress = progress.get(name).copied();
-        let lag = Lag::of(name, progress, &ends);
-        let committed = progress.and_then(Progress::offset);
+        let lag = lag(name, &progress, &ends);
+        let committed = progress.get(name).copied().and_then(Progress::offset);
         let readers = readers.get(name).map(Vec::as_slice).unwrap_or_default();
         Partition {
             topic: name.topic.to_string(),
             index: name.partition,
             committed,
             end: ends.end(name),
-            lag: lag.records().filter(|_| committed.is_some()),
-            unknown: lag == Lag::Unknown,
-            uncommitted: lag.records().filter(|_| committed.is_none()),
+            lag: lag.map(|it| it.offsets).filter(|_| committed.is_some()),
+            gone: lag.map_or(0, |it| it.gone),
+            unknown: lag.is_none(),
+            uncommitted: lag.map(|it| it.offsets).filter(|_| committed.is_none()),
             member: readers.first().map(|id| (*id).clone()),
             readers: readers.len(),
         }
@@ -372,6 +331,38 @@ pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, R
     let partitions = partitions.collect();
     let members = members.iter().map(|it| member(it, kind)).collect();
     Ok(Description { kind: kind.name(), state, assignor, coordinator, epochs, members, partitions })
+}
+
+#[derive(Deserialize)]
+pub struct Deletion {
+    name: String,
+    /// The number of partitions with offsets that the preview has shown.
+    partitions: Option<usize>,
+    /// True for a preview, which changes nothing.
+    #[serde(default)]
+    check: bool,
+}
+
+/// Deletes a group, and returns the steps.
+pub fn delete(source: &mut Source<'_>, form: &Deletion) -> Result<Value, Refusal> {
+    source.require(Operation::Delete, ResourceType::Group, &form.name)?;
+    let deletion = delete::Deletion {
+        groups: &Selection::Named(vec![form.name.clone()]),
+        kind: GroupType::Consumer,
+        if_exists: false,
+        with_internal_topics: false,
+        as_in_kafka: false,
+        will_run: !form.check,
+        is_visible: &source.visible_topics(),
+    };
+    let plan = delete::Plan::new(&mut source.client, &deletion)?;
+    let partitions = plan.groups.first().and_then(|it| it.partitions);
+    if form.partitions.is_some_and(|shown| partitions > Some(shown)) {
+        return Err(Refusal::stale("The group's offsets"));
+    }
+    let response = json!({ "steps": plan.steps(), "partitions": partitions });
+    let mut kept = if form.check { plan.kept } else { plan.run(&mut source.client).kept };
+    kept.pop().map_or(Ok(response), |(_, error)| Err(error.into()))
 }
 
 fn member(member: &GroupMember, kind: GroupType) -> Member {

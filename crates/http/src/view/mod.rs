@@ -311,7 +311,7 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "groups" => json(&groups::list(source, &parsed(query)?)?),
         // GET /api/group name: Returns a group's members, offsets and lag.
         "group" => json(&groups::describe(source, &parsed(query)?)?),
-        // GET /api/reset-offsets name to [at] [topic] [partition]: Previews an offset reset, and returns the old and new offsets.
+        // GET /api/reset-offsets name to [at] [topic] [partition] [nearest]: Previews an offset reset, and returns the old and new offsets.
         "reset-offsets" => json(&resets::preview(source, &parsed(query)?)?),
         // GET /api/consumers name: Lists the groups that read a topic.
         "consumers" => json(&groups::of_topic(source, &parsed(query)?)?),

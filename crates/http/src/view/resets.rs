@@ -1,17 +1,14 @@
 //! Resets the offsets of a group, and tells beforehand what that would change.
 
 use hyper::StatusCode;
-use ottla_client::groups::GroupType;
-use ottla_client::offsets::{EARLIEST, LATEST, list_offsets};
-use ottla_client::{groups, share_groups};
+use ottla_operations::groups::reset::{InternalTopics, Move, Plan, Position, Reset};
+use ottla_operations::groups::{Error, TopicScope};
 use ottla_security::acl::Operation;
 use ottla_security::acl::ResourceType::{Group, Topic};
 use ottla_types::{SortedMap, TopicPartition};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::groups::{progress, whole_topics};
-use super::topics::offsets;
 use super::{Refusal, Source};
 
 #[derive(Deserialize)]
@@ -24,9 +21,15 @@ pub struct Form {
     to: Target,
     /// The offset, time or distance of the target.
     at: Option<i64>,
+    /// True if an offset outside a partition becomes its start or end.
+    #[serde(default)]
+    nearest: bool,
     /// For [`Target::Offsets`]: `TOPIC:PARTITION:OLD:NEW,…`. `OLD` is empty if the group had no offset.
     #[serde(default)]
     offsets: String,
+    /// True for a preview, which changes nothing.
+    #[serde(default)]
+    check: bool,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -41,13 +44,6 @@ enum Target {
     Offsets,
 }
 
-/// What a preview has shown for one partition.
-#[derive(Clone, Copy)]
-struct Move {
-    old: Option<i64>,
-    new: i64,
-}
-
 fn listed(offsets: &str) -> Option<SortedMap<TopicPartition, Move>> {
     let one = |text: &str| {
         let [topic, index, old, new] = Vec::from_iter(text.split(':'))[..] else { return None };
@@ -60,87 +56,84 @@ fn listed(offsets: &str) -> Option<SortedMap<TopicPartition, Move>> {
     offsets.split_terminator(',').map(one).collect()
 }
 
-/// Moves the offsets of a group without members: all of them, or none.
-pub fn apply(source: &mut Source<'_>, form: &Form) -> Result<(), Refusal> {
-    let (kind, new) = new_offsets(source, form)?;
-    let store = match kind {
-        GroupType::Share => share_groups::alter_offsets,
-        _ => groups::commit,
-    };
-    Ok(store(&mut source.client, &form.name, &new)?)
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Self {
+        let status = match error {
+            Error::Client(error) | Error::NotDescribed(error) => return error.into(),
+            Error::NoSuchGroup { .. } | Error::NoSuchTopic(_) | Error::NoSuchPartitions(_) => {
+                StatusCode::NOT_FOUND
+            }
+            _ => StatusCode::CONFLICT,
+        };
+        Self::new(status, error.to_string())
+    }
 }
 
-/// What [`apply`] would change.
+/// Moves the offsets of a group without members: all of them, or none.
+pub fn apply(source: &mut Source<'_>, form: &Form) -> Result<Value, Refusal> {
+    if form.check {
+        return preview(source, form);
+    }
+    let outcome = plan(source, form, true)?.run(&mut source.client)?;
+    outcome.failed.into_iter().next().map_or(Ok(json!({})), |(_, error)| Err(error.into()))
+}
+
+/// Returns what [`apply`] would change.
 pub fn preview(source: &mut Source<'_>, form: &Form) -> Result<Value, Refusal> {
-    let (kind, new) = new_offsets(source, form)?;
-    let old = progress(source, &form.name, kind)?;
-    let partitions = new.iter().map(|(name, new)| {
-        let old = old.get(name).and_then(|it| it.offset());
+    let plan = plan(source, form, false)?;
+    let partitions = plan.groups.iter().flat_map(|it| &it.moves).map(|(name, Move { old, new })| {
         json!({"topic": &*name.topic, "index": name.partition, "old": old, "new": new})
     });
-    Ok(json!({ "partitions": partitions.collect::<Value>() }))
+    let notes = Vec::from_iter(plan.notes.iter().map(ToString::to_string));
+    Ok(json!({ "partitions": partitions.collect::<Value>(), "notes": notes }))
 }
 
-fn new_offsets(
-    source: &mut Source<'_>,
-    form: &Form,
-) -> Result<(GroupType, SortedMap<TopicPartition, i64>), Refusal> {
-    let conflict = |reason: String| Refusal::new(StatusCode::CONFLICT, reason);
+fn plan(source: &mut Source<'_>, form: &Form, will_run: bool) -> Result<Plan, Refusal> {
     source.require(Operation::Read, Group, &form.name)?;
-    let target = form.to;
-    let group = groups::describe_any(&mut source.client, &form.name)?;
-    if !group.members.is_empty() {
-        return Err(conflict("Offsets can only be reset while the group has no members.".into()));
-    }
-    let old = progress(source, &form.name, group.kind)?;
-    let listed = listed(&form.offsets).ok_or_else(|| Refusal::missing("offsets"))?;
-    let mut names: Vec<TopicPartition> = match &form.topic {
-        _ if matches!(target, Target::Offsets) => listed.keys().cloned().collect(),
-        Some(topic) => {
-            let indexes = (0..).take(source.topic(Operation::Read, topic)?.partitions.len());
-            indexes.map(|index| TopicPartition::new(topic.as_str(), index)).collect()
-        }
-        None => whole_topics(&source.image, old.keys().cloned().collect()).into_iter().collect(),
+    let previewed = listed(&form.offsets).ok_or_else(|| Refusal::missing("offsets"))?;
+    // Even a refusal of the plan would tell something about these topics.
+    let mut named = form.topic.as_deref().into_iter().chain(previewed.keys().map(|it| &*it.topic));
+    named.try_for_each(|topic| source.require(Operation::Read, Topic, topic))?;
+    let partitions = form.partition.map(|index| vec![index]);
+    let scope = match form.topic.clone() {
+        None if partitions.is_some() => return Err(Refusal::missing("topic")),
+        topic => topic.map(|topic| TopicScope { topic, partitions }),
     };
-    if let Some(index) = form.partition {
-        let topic = form.topic.as_ref().ok_or_else(|| Refusal::missing("topic"))?;
-        names.retain(|name| name.partition == index);
-        names.first().ok_or_else(|| Refusal::not_found(format!("There is no {topic}-{index}.")))?;
-    }
-    names.iter().try_for_each(|name| source.require(Operation::Read, Topic, &name.topic))?;
-    let (starts, ends) = (offsets(source, &names, EARLIEST)?, offsets(source, &names, LATEST)?);
     let at = || form.at.ok_or_else(|| Refusal::missing("at"));
-    let from_time = match target {
-        Target::Time => {
-            let times = names.iter().map(|name| Ok((name.clone(), at()?.max(0))));
-            list_offsets(&mut source.client, &times.collect::<Result<_, Refusal>>()?)?
+    let is_previewed = matches!(form.to, Target::Offsets);
+    let position = match form.to {
+        Target::Earliest => Position::Earliest,
+        Target::Latest => Position::Latest,
+        Target::Offset => Position::Offset(at()?),
+        Target::Time => Position::Time(at()?),
+        Target::Shift => Position::Shift(at()?),
+        Target::Offsets => {
+            let offsets = previewed.iter().map(|(name, it)| (name.clone(), it.new)).collect();
+            Position::Listed(SortedMap::from([(form.name.clone(), offsets)]))
         }
-        _ => SortedMap::new(),
     };
-    let mut new = SortedMap::new();
-    for name in names {
-        let (Some(&start), Some(&end)) = (starts.get(&name), ends.get(&name)) else {
-            return Err(conflict(format!("{name} has no leader, so no offset was changed.")));
-        };
-        let offset = match (target, from_time.get(&name).cloned().transpose()?) {
-            (Target::Earliest, _) => start,
-            (Target::Offset, _) => at()?.min(end).max(start),
-            (Target::Offsets, _) => {
-                let Move { old: seen, new } = listed[&name];
-                let is_current = seen == old.get(&name).and_then(|it| it.offset());
-                if !is_current || !(start..=end).contains(&new) {
-                    return Err(Refusal::stale(&format!("The offsets of {name}")));
-                }
-                new
-            }
-            (Target::Shift, _) => match old.get(&name).and_then(|it| it.offset()) {
-                Some(old) => old.saturating_add(at()?).min(end).max(start),
-                None => continue,
-            },
-            (Target::Time, Some(offset @ 0..)) => offset,
-            (Target::Latest | Target::Time, _) => end,
-        };
-        new.insert(name, offset);
+    let reset = Reset {
+        groups: std::slice::from_ref(&form.name),
+        are_named: true,
+        kind: None,
+        topics: scope.as_slice(),
+        position,
+        internal_topics: InternalTopics::Named(&[]),
+        creates: false,
+        nearest: form.nearest || is_previewed,
+        as_in_kafka: false,
+        will_run,
+        is_visible: &source.visible_topics(),
+    };
+    let mut plan = Plan::new(&mut source.client, &reset)?;
+    if let Some(refusal) = plan.refusals.pop() {
+        return Err(refusal.into());
     }
-    Ok((group.kind, new))
+    for (name, planned) in plan.groups.iter().flat_map(|it| &it.moves) {
+        source.require(Operation::Read, Topic, &name.topic)?;
+        if is_previewed && previewed.get(name) != Some(planned) {
+            return Err(Refusal::stale(&format!("The offsets of {name}")));
+        }
+    }
+    Ok(plan)
 }

@@ -11,6 +11,8 @@ use hyper::StatusCode;
 use ottla_formats::schemas::{
     Loader, Registration, RegistryClient, RegistryError, SchemaFile, SchemaVersion,
 };
+use ottla_operations::schemas::delete::{self, Versions};
+use ottla_operations::schemas::{Error, register};
 use ottla_registry::{Right, Rights as _};
 use ottla_schemas::Format;
 use ottla_types::Sort as _;
@@ -84,6 +86,19 @@ impl From<RegistryError> for Refusal {
             _ => StatusCode::BAD_GATEWAY,
         };
         Self::new(status, format!("The schema registry cannot do this: {error}."))
+    }
+}
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Self {
+        let status = match error {
+            Error::Registry(error) => return error.into(),
+            Error::Invalid(_) => StatusCode::BAD_REQUEST,
+            Error::Unconfirmed(_) => StatusCode::BAD_GATEWAY,
+            Error::NoVersions(_) | Error::NoSuchVersion { .. } => StatusCode::NOT_FOUND,
+            Error::Incompatible { .. } | Error::Referenced { .. } => StatusCode::CONFLICT,
+        };
+        Self::new(status, error.to_string())
     }
 }
 
@@ -230,12 +245,15 @@ pub struct Form {
     schema: Option<String>,
     /// In place of that, an [`Upload`].
     files: Option<String>,
+    /// True for a preview, which changes nothing.
+    #[serde(default)]
+    check: bool,
 }
 
-/// Another registry sees the node's login, so the user's right is checked here: on the subject, and
-/// on the one that it may be an alias of.
+/// Checks the user's right on the subject, and on the one that it may be an alias of. Another registry sees
+/// only the node's login, and no registry sees the change that a preview is about.
 fn require(source: &Source<'_>, right: fn(&str) -> Right<'_>, name: &str) -> Result<(), Refusal> {
-    if source.broker.security.other_registry.is_none() || !source.has_authorizer() {
+    if !source.has_authorizer() {
         return Ok(());
     }
     let real = match source.registry()?.version(name, None) {
@@ -281,35 +299,27 @@ pub fn register(source: &Source<'_>, form: &Form) -> Result<Value, Refusal> {
     for name in registration.subjects() {
         require(source, |it| Right::Register(it), &name)?;
     }
-    let registry = source.registry()?;
-    // A registry responds in the same way to a schema that the subject already has.
-    let before = match registry.versions(&form.name) {
-        Err(error) if error.is_outage() => return Err(error.into()),
-        Err(error) => error.is_missing().then(Vec::new),
-        Ok(versions) => Some(versions),
-    };
-    let id = registration.register(&registry).map_err(failed_change)?;
-    let request = registration.request(&registry, false);
-    let found = request.and_then(|it| registry.look_up(&form.name, &it, false));
-    let version = found.ok().flatten().and_then(|it| it.version);
-    let added = before.zip(version).map(|(before, version)| !before.contains(&version));
-    Ok(json!({ "id": id, "version": version, "added": added }))
-}
-
-/// A registry that has not responded may still have made the change.
-fn failed_change(error: RegistryError) -> Refusal {
-    if !matches!(error, RegistryError::Unavailable(_)) {
-        return error.into();
+    let plan = register::Plan::new(&source.registry()?, registration)?;
+    let changes =
+        (!plan.changed_meanings.is_empty()).then(|| plan.changed_meanings.join(". ") + ".");
+    if form.check {
+        let unchecked = plan.unchecked.as_ref().map(not_checked);
+        let warnings = plan.schema.warnings.iter().chain(&changes).chain(&unchecked);
+        return Ok(json!({ "steps": plan.steps(), "warnings": Vec::from_iter(warnings) }));
     }
-    let reason =
-        format!("The schema registry has not confirmed the change, but may have made it: {error}.");
-    Refusal::new(StatusCode::BAD_GATEWAY, reason)
+    // The reads of the plan must not use up the time for the change.
+    let register::Outcome { id, version, is_added } = plan.run(&source.registry()?)?;
+    Ok(json!({ "id": id, "version": version, "added": is_added, "warnings": changes.as_slice() }))
 }
 
-/// `problems` is null if the subjects would take the schema and its references.
+fn not_checked(error: &RegistryError) -> String {
+    format!("It is not certain that the registry will accept this: {error}.")
+}
+
+/// `problems` is null if the schema and its references fit their subjects.
 pub fn check(source: &Source<'_>, form: &Form) -> Result<Value, Refusal> {
     let registration = form.registration(source)?;
-    let problems = registration.incompatibilities(&source.registry()?)?;
+    let problems = register::check(&source.registry()?, &registration, true)?;
     let mut response = json!({ "problems": problems });
     if form.files.is_some() {
         response["subjects"] = registration.subjects().into();
@@ -324,15 +334,28 @@ pub struct Deletion {
     version: Option<i32>,
     /// The versions that the preview has shown, separated by commas.
     versions: Option<String>,
+    /// True for a preview, which changes nothing.
+    #[serde(default)]
+    check: bool,
 }
 
-pub fn delete(source: &Source<'_>, form: &Deletion) -> Result<(), Refusal> {
+/// Deletes a subject or a version, and returns the steps.
+pub fn delete(source: &Source<'_>, form: &Deletion) -> Result<Value, Refusal> {
     require(source, |it| Right::Delete(it), &form.name)?;
-    let registry = source.registry()?;
-    if let Some(seen) = &form.versions
-        && !registry.versions(&form.name)?.iter().map(i32::to_string).eq(seen.split(','))
-    {
+    require(source, |it| Right::Read(it), &form.name)?;
+    let versions = form.version.map_or(Versions::All, Versions::One);
+    let deletion =
+        delete::Deletion { subject: &form.name, versions, is_permanent: false, if_exists: false };
+    let plan = delete::Plan::new(&source.registry()?, deletion)?;
+    let versions = Vec::from_iter(plan.versions.iter().flatten().map(i32::to_string)).join(",");
+    if form.versions.as_ref().is_some_and(|shown| *shown != versions) {
         return Err(Refusal::stale(&format!("The versions of {}", form.name)));
     }
-    registry.delete(&form.name, form.version).map_err(failed_change)
+    let unchecked = plan.unchecked.as_ref().map(not_checked);
+    let response =
+        json!({ "steps": plan.steps(), "versions": versions, "warnings": unchecked.as_slice() });
+    if !form.check {
+        plan.run(&source.registry()?)?;
+    }
+    Ok(response)
 }

@@ -5,20 +5,18 @@
 //! functions, and exit with 1 after any error.
 
 use clap::Parser;
-use ottla_client::groups::{GroupType, commit_each, committed_by_each, delete_each, describe_each};
-use ottla_client::{Client, ClientError};
-use ottla_protocol::messages::list_groups_response::ListedGroup;
-use ottla_types::{SortedMap, SortedSet};
+use ottla_client::Client;
+use ottla_client::groups::{GroupType, delete_each};
+use ottla_operations::groups::reset::InternalTopics;
+use ottla_operations::groups::{Selection, listed};
+use ottla_protocol::ErrorCode;
 
 use super::group_options::{
-    GroupOptions, ListOptions, Selection, View, chosen, escape_names, exclude_each_other,
-    print_error, report_deletions, require_one, usage,
+    GroupOptions, ListOptions, View, chosen, escape_names, exclude_each_other, print_error,
+    require_one, usage,
 };
-use super::groups_reset::{
-    Allowed, Offsets, Plan, Plans, RelativeOptions, Reset, ResetOptions, SCENARIOS,
-};
-use super::shared_lookups::SharedLookups;
-use super::{groups_delete_offsets, groups_describe, groups_reset, json_output, overview};
+use super::groups_reset::{Allowed, RelativeOptions, Reset, ResetOptions, SCENARIOS};
+use super::{groups_delete, groups_delete_offsets, groups_describe, json_output, overview};
 use crate::{Console, Failure, Given, Tool};
 
 /// Shows consumer groups with their members and lag, resets their offsets, or deletes them.
@@ -141,17 +139,20 @@ impl Options {
             let Self { topic: topics, all_topics, reset: options, relative, .. } = self;
             let reset = Reset {
                 groups,
+                kind: GroupType::Consumer,
                 topics,
                 all_topics: *all_topics,
                 options,
                 relative,
                 allowed: Allowed::AS_IN_KAFKA,
+                internal_topics: InternalTopics::Named(&[]),
                 as_json: false,
             };
-            reset_offsets(client, reset, console)
+            reset.run(client, console)
         } else if options.delete_offsets {
             let group = options.group.first().map_or("", String::as_str);
-            groups_delete_offsets::of_topics(client, group, &self.topic, console)
+            let group = (group, GroupType::Consumer);
+            groups_delete_offsets::delete(client, group, &self.topic, Default::default(), console)
         } else {
             delete(client, groups, options.if_exists, console)
         }
@@ -177,8 +178,8 @@ pub fn describe(
     }
 }
 
-/// Deletes groups with their offsets. With `if_exists`, a missing group is no error.
-pub fn delete(
+/// Kafka's tool looks nothing up before it deletes groups, and reports what their coordinators say.
+fn delete(
     client: &mut Client,
     groups: &Selection,
     if_exists: bool,
@@ -186,84 +187,18 @@ pub fn delete(
 ) -> Result<(), Failure> {
     let groups = groups.names(client, GroupType::Consumer)?;
     let names = Vec::from_iter(groups.iter().map(String::as_str));
-    let results = groups.iter().zip(delete_each(client, &names)).collect();
-    report_deletions(client, GroupType::Consumer, results, if_exists, console)
-}
-
-/// Resets the offsets of each group, or prints the result without changing them.
-pub fn reset_offsets(
-    client: &mut Client,
-    reset: Reset<'_>,
-    console: &mut Console<'_>,
-) -> Result<(), Failure> {
-    let groups = reset.group_names(client, GroupType::Consumer, console.spelling)?;
-    let mut plans = Plans::new();
-    let names = Vec::from_iter(groups.iter().map(String::as_str));
-    let planned = plan_resets(client, reset, &names, &mut plans, console);
-    if reset.executes(&planned, console) {
-        let changed = plans.iter().filter(|(_, offsets)| !offsets.is_empty());
-        let commits = Vec::from_iter(changed.map(|(group, offsets)| (*group, offsets)));
-        commit_each(client, &commits).into_iter().collect::<Result<(), _>>()?;
-    }
-    planned?;
-    reset.print(&plans, GroupType::Consumer, console.has_failed, console)
-}
-
-fn plan_resets<'g>(
-    client: &mut Client,
-    reset: Reset<'_>,
-    groups: &[&'g str],
-    plans: &mut Plans<'g>,
-    console: &mut Console<'_>,
-) -> Result<(), Failure> {
-    let described = describe_each(client, groups);
-    // Each further call would wait for its timeout, too.
-    if let Some(Err(error)) = described.first()
-        && !matches!(error, ClientError::Refused(_))
-    {
-        return Err(error.clone().into());
-    }
-    let committed: SortedMap<_, _> =
-        groups.iter().map(ToString::to_string).zip(committed_by_each(client, groups)).collect();
-    let current = &|_: &mut Client, group: &str| -> Result<Offsets, ClientError> {
-        Ok(committed[group].clone()?.into_iter().map(|(name, it)| (name, it.offset)).collect())
-    };
-    // An error is left to the first group that needs these partitions.
-    let named =
-        groups_reset::all_partitions(client, reset.topics, console.spelling).unwrap_or_default();
-    let expected: SortedSet<_> = match reset.topics.is_empty() {
-        true if reset.options.from_file.is_some() && groups.len() == 1 => SortedSet::new(),
-        true => committed.values().flatten().flat_map(SortedMap::keys).cloned().collect(),
-        false => named.iter().cloned().collect(),
-    };
-    let lookups = &SharedLookups::new(client, &expected)?;
-    for (group, described) in groups.iter().copied().zip(described) {
-        let offsets = plans.entry(group).or_default();
-        let described = groups_reset::describe_for_reset(client, reset.options, group, described);
-        if !groups_reset::is_inactive(
-            group,
-            described,
-            (GroupType::Consumer, reset.allowed),
-            console,
-        )? {
-            continue;
+    let (mut deleted, mut kept) = (Vec::new(), Vec::new());
+    for (name, result) in names.iter().zip(delete_each(client, &names)) {
+        match result {
+            Ok(()) => deleted.push(*name),
+            Err(error) if if_exists && error.code() == Some(ErrorCode::GroupIdNotFound) => {}
+            Err(error) => kept.push(((*name).to_owned(), error)),
         }
-        let plan = Plan { reset, group, current, lookups };
-        *offsets = if reset.options.from_file.is_some() {
-            plan.of_file(client, console)?
-        } else if reset.all_topics {
-            let names = Vec::from_iter(current(client, group)?.into_keys());
-            plan.of_partitions(client, &names, console)?
-        } else if reset.topics.is_empty() {
-            return usage("One of the reset scopes should be defined: --all-topics, --topic.");
-        } else if named.is_empty() {
-            let names = groups_reset::all_partitions(client, reset.topics, console.spelling)?;
-            plan.of_partitions(client, &names, console)?
-        } else {
-            plan.of_partitions(client, &named, console)?
-        };
     }
-    Ok(())
+    if if_exists && deleted.is_empty() && kept.is_empty() {
+        return Ok(());
+    }
+    groups_delete::print_groups(GroupType::Consumer, &deleted, &kept, console)
 }
 
 /// Lists the consumer groups. `kind` is the value of `--type`.
@@ -273,7 +208,7 @@ pub fn list(
     kind: Option<&str>,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let mut groups = consumer_groups(client)?;
+    let mut groups = listed(client, GroupType::Consumer)?;
     let state = options.state.as_deref();
     if state.is_none() && kind.is_none() && !options.json && !console.is_interactive() {
         for group in &groups {
@@ -311,15 +246,4 @@ pub fn list(
         line(&group.group_id, kind.unwrap_or(&"Unknown"), &group.group_state)?;
     }
     Ok(())
-}
-
-/// Groups of consumers, whichever protocol they speak.
-pub(super) fn consumer_groups(client: &mut Client) -> Result<Vec<ListedGroup>, ClientError> {
-    let mut groups = client.groups(&[], &[])?;
-    groups.retain(|group| {
-        (group.group_type.is_empty()
-            || TYPES.iter().any(|kind| kind.eq_ignore_ascii_case(&group.group_type)))
-            && matches!(&*group.protocol_type, "" | "consumer")
-    });
-    Ok(groups)
 }

@@ -1,12 +1,12 @@
 //! What `kafka-consumer-groups`, `kafka-share-groups` and `kafka-streams-groups` have in common.
 
 use clap::{ArgGroup, Args};
-use ottla_client::groups::{Group, GroupType, describe_as};
-use ottla_client::{Client, ClientError};
-use ottla_protocol::ErrorCode;
+use ottla_client::Client;
+use ottla_client::groups::{Group, GroupType};
+use ottla_operations::groups::delete::Deletion;
+use ottla_operations::groups::{self, Selection, TopicScope};
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 
-use super::consumer_groups::consumer_groups;
 use super::{json_output, overview};
 use crate::table::{self, Column};
 use crate::{Connect, Console, Failure, Given, client, set};
@@ -61,40 +61,6 @@ pub struct GroupOptions {
     /// Describes states, or lists groups with their state, or only those in some states.
     #[arg(long, num_args = 0..=1, default_missing_value = "")]
     pub state: Option<String>,
-}
-
-/// The groups that an operation acts on.
-#[derive(Clone, Debug)]
-pub enum Selection {
-    /// All groups of the operation's type.
-    All,
-    /// The groups with these names.
-    Named(Vec<String>),
-}
-
-impl Selection {
-    /// Returns the names of the selected groups. The type `Consumer` includes classic groups.
-    pub fn names(&self, client: &mut Client, kind: GroupType) -> Result<Vec<String>, ClientError> {
-        let all = match self {
-            Self::Named(names) => return Ok(names.clone()),
-            Self::All if kind == GroupType::Consumer => consumer_groups(client)?,
-            Self::All => groups_of(client, kind)?,
-        };
-        Ok(all.into_iter().map(|group| group.group_id.into()).collect())
-    }
-
-    /// Returns true if the user has named exactly one group.
-    pub fn is_one_group(&self) -> bool {
-        matches!(self, Self::Named(names) if names.len() == 1)
-    }
-
-    /// Returns the group of an operation that takes only one.
-    pub fn only_group(&self) -> Result<&str, Failure> {
-        match self {
-            Self::Named(names) if names.len() == 1 => Ok(&names[0]),
-            _ => usage("Found multiple arguments for option group, but you asked for only one"),
-        }
-    }
 }
 
 /// What a description of groups shows.
@@ -183,11 +149,21 @@ pub fn chosen<'s>(
     })
 }
 
-/// The groups of one type by name.
-pub fn groups_of(client: &mut Client, kind: GroupType) -> Result<Vec<ListedGroup>, ClientError> {
-    let mut groups = client.groups(&[], &[])?;
-    groups.retain(|group| GroupType::parse(&group.group_type) == Some(kind));
-    Ok(groups)
+/// Reads topics that are written as `TOPIC` or `TOPIC:0,1,2`.
+pub fn topic_scopes(texts: &[String]) -> Result<Vec<TopicScope>, Failure> {
+    let scope = |text: &String| {
+        let Some((topic, partitions)) = text.split_once(':') else {
+            return Ok(TopicScope { topic: text.clone(), partitions: None });
+        };
+        let partition = |index: &str| {
+            index.parse().or_else(|_| {
+                usage(format!("Invalid partition '{index}' specified in topic arg '{text}''"))
+            })
+        };
+        let partitions = partitions.split(',').map(partition).collect::<Result<_, _>>()?;
+        Ok(TopicScope { topic: topic.to_owned(), partitions: Some(partitions) })
+    };
+    texts.iter().map(scope).collect()
 }
 
 /// Prepares a listing for a table.
@@ -257,6 +233,27 @@ impl GroupOptions {
         if self.all_groups { Selection::All } else { Selection::Named(self.group.clone()) }
     }
 
+    /// Returns the group of an action that takes only one.
+    pub fn only_group(&self) -> Result<&str, Failure> {
+        match &self.group[..] {
+            [only] => Ok(only),
+            _ => usage("Found multiple arguments for option group, but you asked for only one"),
+        }
+    }
+
+    /// Returns the options of `--delete`, which say nothing about topics.
+    pub fn deletion<'d>(&self, groups: &'d Selection, kind: GroupType) -> Deletion<'d> {
+        Deletion {
+            groups,
+            kind,
+            if_exists: self.if_exists,
+            with_internal_topics: false,
+            as_in_kafka: true,
+            will_run: true,
+            is_visible: &|_| true,
+        }
+    }
+
     /// Returns the options of `--describe`.
     pub fn view(&self) -> View {
         let Self { offsets, members, verbose, json, .. } = *self;
@@ -269,33 +266,6 @@ impl GroupOptions {
     }
 }
 
-/// Prints which groups were deleted. `--if-exists` leaves out those that were missing.
-pub fn report_deletions(
-    client: &mut Client,
-    kind: GroupType,
-    mut results: Deletions<'_>,
-    if_exists: bool,
-    console: &mut Console<'_>,
-) -> Result<(), Failure> {
-    if if_exists {
-        let is_missing = |error: &ClientError| error.code() == Some(ErrorCode::GroupIdNotFound);
-        // `check_deletion` says the same of a group that has another type, or that ACLs hide.
-        let is_certain = kind == GroupType::Consumer;
-        let all = if is_certain { Vec::new() } else { client.groups(&[], &[])? };
-        let mut is_absent = |group: &str| {
-            all.iter().all(|it| *it.group_id != *group)
-                && describe_as(client, group, kind).as_ref().is_err_and(is_missing)
-        };
-        results.retain(|(group, result)| {
-            !(result.as_ref().is_err_and(is_missing) && (is_certain || is_absent(group)))
-        });
-        if results.is_empty() {
-            return Ok(());
-        }
-    }
-    print_deletions(kind, &results, console)
-}
-
 /// Lists the share groups or the streams groups, which can have these states.
 pub fn print_list(
     client: &mut Client,
@@ -304,7 +274,7 @@ pub fn print_list(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let states = chosen(options.state.as_deref(), states, "state")?;
-    let mut groups = groups_of(client, kind)?;
+    let mut groups = groups::listed(client, kind)?;
     groups.retain(|group| states.is_empty() || states.contains(&&*group.group_state));
     if options.json {
         return json_output::list(client, &groups, console);
@@ -321,54 +291,4 @@ pub fn print_list(
         }
     };
     Ok(lines.iter().try_for_each(|line| writeln!(console.out, "{line}"))?)
-}
-
-/// The result of deleting each group.
-pub type Deletions<'g> = Vec<(&'g String, Result<(), ClientError>)>;
-
-/// Why a share or streams group must not be deleted, given the listing of its type. DeleteGroups
-/// itself would delete a group of any type.
-pub fn check_deletion(
-    listed: &[ListedGroup],
-    kind: GroupType,
-    group: &str,
-) -> Result<(), ClientError> {
-    let name = kind.name();
-    let (code, text) = match listed.iter().find(|it| *it.group_id == *group) {
-        Some(it) if it.group_state == "Empty" => return Ok(()),
-        Some(_) => (ErrorCode::NonEmptyGroup, format!("{name} group '{group}' is not EMPTY.")),
-        None if kind == GroupType::Share => {
-            (ErrorCode::GroupIdNotFound, format!("Group '{group}' is not a share group."))
-        }
-        None => (
-            ErrorCode::GroupIdNotFound,
-            format!("Group '{group}' does not exist or is not a streams group."),
-        ),
-    };
-    Err(ClientError::refused(code, text))
-}
-
-fn print_deletions(
-    kind: GroupType,
-    results: &Deletions<'_>,
-    console: &mut Console<'_>,
-) -> Result<(), Failure> {
-    let end = if kind == GroupType::Streams { "." } else { "" };
-    let kind = kind.name().to_lowercase();
-    let deleted = results.iter().filter(|(_, result)| result.is_ok());
-    let deleted = Vec::from_iter(deleted.map(|(group, _)| format!("'{group}'"))).join(", ");
-    if results.iter().all(|(_, result)| result.is_ok()) {
-        writeln!(console.out, "Deletion of requested {kind} groups ({deleted}) was successful.")?;
-        return Ok(());
-    }
-    print_error(console, &format!("Deletion of some {kind} groups failed:"))?;
-    for (group, result) in results {
-        if let Err(error) = result {
-            console.error(&format!("* Group '{group}' could not be deleted due to: {error}"))?;
-        }
-    }
-    if !deleted.is_empty() {
-        writeln!(console.out, "\nThese {kind} groups were deleted successfully: {deleted}{end}")?;
-    }
-    Ok(())
 }

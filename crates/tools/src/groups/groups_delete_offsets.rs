@@ -1,103 +1,109 @@
-//! `--delete-offsets` of `kafka-consumer-groups` and `kafka-streams-groups`.
+//! `--delete-offsets` of the tools for groups: prints the result for each partition or topic.
 
-use ottla_client::groups::delete_offsets;
-use ottla_client::leaders::Results;
-use ottla_client::{Client, ClientError};
-use ottla_protocol::ErrorCode;
-use ottla_types::{SortedSet, TopicPartition};
+use ottla_client::Client;
+use ottla_client::groups::GroupType;
+use ottla_operations::groups::delete_offsets::{Deletion, Outcome, Plan};
+use ottla_operations::groups::{Error, TopicScope};
 
-use super::group_options::print_error;
-use super::groups_reset;
+use super::group_options::{cell, print_error, topic_scopes};
+use super::json_output::partition_fields;
+use super::refusals::explained;
+use crate::changes::ChangeOptions;
+use crate::json_output::object;
+use crate::table::{self, Column};
 use crate::{Console, Failure, Spelling};
 
-/// Deletes the offsets of topics, each given as `TOPIC` or `TOPIC:0,1,2`.
-pub fn of_topics(
+/// What the verbs add to the options of Kafka's tools.
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+pub struct OffsetDeletionOptions {
+    /// Succeed even if the group has no offsets in a topic.
+    #[arg(long)]
+    if_exists: bool,
+    #[command(flatten)]
+    change: ChangeOptions,
+}
+
+/// Deletes a group's offsets in `topics`, or without any in the input topics of a streams group.
+pub fn delete(
     client: &mut Client,
-    group: &str,
+    (group, kind): (&str, GroupType),
     topics: &[String],
+    OffsetDeletionOptions { if_exists, change }: OffsetDeletionOptions,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let (mut partitions, mut results) = (SortedSet::new(), Results::new());
-    if console.spelling == Spelling::Ottla {
-        let names = groups_reset::all_partitions(client, topics, console.spelling)?;
-        groups_reset::check_existence(client, &names)?;
-        require_offsets(client, group, &names)?;
-        return of_partitions(client, group, names.into_iter().collect(), results, console);
-    }
-    for topic in topics {
-        match groups_reset::partitions(client, topic) {
-            Ok(found) => partitions.extend(found),
-            Err(Failure::Client(error)) => {
-                results.insert(TopicPartition::new(topic.as_str(), -1), Err(error));
-            }
-            Err(failure) => return Err(failure),
+    let whole = |topic: &String| TopicScope { topic: topic.clone(), partitions: None };
+    let topics = &match kind {
+        GroupType::Share => topics.iter().map(whole).collect(),
+        _ => topic_scopes(topics)?,
+    };
+    let as_in_kafka = console.spelling == Spelling::Kafka;
+    let deletion =
+        Deletion { group, kind, topics, if_exists, as_in_kafka, will_run: !change.dry_run };
+    let plan = Plan::new(client, &deletion).map_err(|error| match error {
+        Error::NoOffsets { .. } | Error::NoSuchTopic(_) => Failure::Message(format!(
+            "{error} Nothing was deleted. To skip such topics, add --if-exists."
+        )),
+        _ => explained(error, kind, console.spelling),
+    })?;
+    let (steps, mut offsets, mut errors) = (plan.steps(), plan.offsets.clone(), Vec::new());
+    if !change.dry_run && (as_in_kafka || !offsets.is_empty()) {
+        let outcome = plan.run(client);
+        if !change.json {
+            return print(group, kind, outcome, console);
+        }
+        for ((topic, partition), result) in outcome.results {
+            let Err(error) = result else { continue };
+            offsets.retain(|it| {
+                *it.topic != topic || partition.is_some_and(|index| index != it.partition)
+            });
+            let partition = partition.map_or(String::new(), |index| format!("-{index}"));
+            errors.push(format!("{topic}{partition}: {error}"));
         }
     }
-    of_partitions(client, group, partitions, results, console)
+    let partitions = offsets.iter().map(|name| object(partition_fields(name))).collect();
+    errors.iter().for_each(|error| console.gap(error));
+    let fields =
+        vec![("group", group.into()), ("partitions", partitions), ("errors", errors.into())];
+    change.print(&steps, fields, console)
 }
 
-/// Returns an error if the group has no offset in one of the topics. A broker reports a success then, so
-/// a mistyped name would go unnoticed.
-fn require_offsets(
-    client: &mut Client,
+fn print(
     group: &str,
-    names: &[TopicPartition],
-) -> Result<(), Failure> {
-    let committed = groups_reset::committed_offsets(client, group)?;
-    let found = names.iter().filter(|name| committed.contains_key(*name));
-    let found = SortedSet::from_iter(found.map(|name| &*name.topic));
-    match names.iter().map(|name| &*name.topic).find(|topic| !found.contains(topic)) {
-        Some(topic) => Err(Failure::Message(format!(
-            "Group '{group}' has no offsets in {topic}, so nothing was deleted."
-        ))),
-        None => Ok(()),
-    }
-}
-
-/// Deletes the offsets of partitions. Their results are printed together with the given ones.
-pub fn of_partitions(
-    client: &mut Client,
-    group: &str,
-    partitions: SortedSet<TopicPartition>,
-    mut results: Results<()>,
+    kind: GroupType,
+    outcome: Outcome,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let deleted = match partitions.is_empty() {
-        true => Ok(Results::new()),
-        false => delete_offsets(client, group, &partitions),
-    };
-    let failure = match &deleted {
-        Err(error) => Some(error.to_string()),
-        Ok(each) if each.values().any(Result::is_err) => {
-            Some("Encountered some partition-level error, see the follow-up details.".into())
+    let Outcome { failure, is_partial, results } = outcome;
+    match failure {
+        Some(error) => print_error(console, &error.to_string())?,
+        None if kind == GroupType::Share => {}
+        None if is_partial => {
+            print_error(
+                console,
+                "Encountered some partition-level error, see the follow-up details.",
+            )?;
         }
-        Ok(_) => None,
-    };
-    match &failure {
-        Some(text) => print_error(console, text)?,
         // Kafka reports a success also if a topic does not exist.
         None => {
             writeln!(console.out, "Request succeeded for deleting offsets from group {group}.")?
         }
     }
-    match deleted {
-        Ok(each) => results.extend(each),
-        Err(error) => {
-            let code = error.code().unwrap_or(ErrorCode::UnknownServerError);
-            let failed = |name| (name, Err(ClientError::refused(code, error.to_string())));
-            results.extend(partitions.into_iter().map(failed));
-        }
-    }
     console.has_failed |= results.values().any(Result::is_err);
-    let width = results.keys().map(|name| name.topic.len()).max().unwrap_or(0).max(15);
-    write!(console.out, "\n{:<width$} {:<10} {:<15}", "TOPIC", "PARTITION", "STATUS")?;
-    for (name, result) in &results {
-        let partition = if name.partition < 0 { "-".into() } else { name.partition.to_string() };
-        let status = match result {
-            Ok(()) => "Successful".to_owned(),
-            Err(error) => format!("Error: {error}"),
-        };
-        write!(console.out, "\n{:<width$} {partition:<10} {status:<15}", name.topic)?;
+    let width = results.keys().map(|(topic, _)| topic.len()).max().unwrap_or(0).max(15);
+    let rows = results.into_iter().map(|((topic, partition), result)| {
+        let status =
+            result.map_or_else(|error| format!("Error: {error}"), |()| "Successful".into());
+        [topic, cell(partition), status]
+    });
+    if kind == GroupType::Share {
+        let columns = [Column::growing("TOPIC"), Column::fixed("STATUS", 0)];
+        let rows = rows.map(|[topic, _, status]| [topic, status]).collect();
+        return Ok(writeln!(console.out, "\n{}", table::lines(columns, rows).join("\n"))?);
+    }
+    for [topic, partition, status] in
+        [["TOPIC", "PARTITION", "STATUS"].map(String::from)].into_iter().chain(rows)
+    {
+        write!(console.out, "\n{topic:<width$} {partition:<10} {status:<15}")?;
     }
     Ok(writeln!(console.out)?)
 }

@@ -4,13 +4,13 @@ use ottla_client::groups::{GroupMember, GroupType, describe_as, describe_each};
 use ottla_client::share_groups::start_offsets;
 use ottla_client::streams_groups::Tasks;
 use ottla_client::{Client, ClientError};
+use ottla_operations::groups::reset::GroupPlan;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 use ottla_types::{Sort as _, SortedSet, TopicPartition};
 use serde_json::Value;
 
 use super::group_options::View;
 use super::groups_describe::{Row, rows_of_each};
-use super::groups_reset::Plans;
 use super::overview::known_lags;
 use crate::json_output::{object, print};
 use crate::progress::Progress;
@@ -46,13 +46,13 @@ pub fn list(
 }
 
 /// Prints the result of a reset, with an object for each partition of each group.
-pub fn new_offsets(plans: &Plans<'_>, console: &mut Console<'_>) -> Result<(), Failure> {
+pub fn new_offsets(groups: &[GroupPlan], console: &mut Console<'_>) -> Result<(), Failure> {
     let mut all = Vec::new();
-    for (group, offsets) in plans {
-        for (name, offset) in offsets {
-            let mut fields = vec![("group", (*group).into())];
+    for group in groups {
+        for (name, moved) in &group.moves {
+            let mut fields = vec![("group", group.name.as_str().into())];
             fields.extend(partition_fields(name));
-            fields.push(("offset", (*offset).into()));
+            fields.push(("offset", moved.new.into()));
             all.push(object(fields));
         }
     }
@@ -116,7 +116,7 @@ pub fn describe(
     print(all, console)
 }
 
-fn partition_fields(name: &TopicPartition) -> Vec<(&'static str, Value)> {
+pub fn partition_fields(name: &TopicPartition) -> Vec<(&'static str, Value)> {
     vec![("topic", (*name.topic).into()), ("partition", name.partition.into())]
 }
 

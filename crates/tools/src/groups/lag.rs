@@ -6,6 +6,7 @@ use ottla_client::groups::Committed;
 use ottla_client::leaders::by_topic;
 use ottla_client::offsets::{LogOffsets, log_offsets};
 use ottla_client::{Client, ClientError};
+use ottla_operations::groups::progress::{Lag, Progress};
 use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
 /// The offsets of each partition, by topic. They are `None` if its leader has not reported them.
@@ -73,11 +74,10 @@ impl TopicLogs {
         let known = SortedSet::from_iter(committed.keys().chain(assigned).cloned());
         let mut total = TotalLag { offsets: 0, is_exact: true };
         for name in known.iter().chain(&self.others(&known)) {
-            let (log, offset) = (self.get(name)?, committed.get(name).map(|it| it.offset));
-            // An offset beyond the end must not hide the lag of another partition.
-            let lag = log.end.saturating_sub(offset.unwrap_or(log.start)).max(0);
-            total.offsets = total.offsets.saturating_add(lag);
-            total.is_exact &= offset.is_some() || lag == 0;
+            let progress = committed.get(name).map(|it| Progress::Committed(it.offset));
+            let lag = Lag::of(progress, self.get(name).map(|log| log.start..log.end))?;
+            total.offsets = total.offsets.saturating_add(lag.offsets);
+            total.is_exact &= lag.is_exact;
         }
         (!known.is_empty()).then_some(total)
     }

@@ -2,6 +2,7 @@
 
 pub mod consumer_groups;
 pub mod group_options;
+mod groups_delete;
 pub mod groups_delete_offsets;
 pub mod groups_describe;
 pub mod groups_reset;
@@ -11,8 +12,8 @@ mod layout;
 pub mod list;
 mod other_applications;
 mod overview;
+mod refusals;
 pub mod share_groups;
-mod shared_lookups;
 pub mod streams_describe;
 pub mod streams_groups;
 pub mod streams_reset;

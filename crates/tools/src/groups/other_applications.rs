@@ -1,7 +1,7 @@
 //! Tells the internal topics of a Kafka Streams application from those of another application whose
 //! id begins with the same text, such as `counts` and `counts-v2`. `[P]`
 
-use super::streams_groups::is_named_as_internal;
+use ottla_operations::groups::streams::is_named_as_internal;
 
 /// The application that an internal topic belongs to.
 #[derive(Debug, Eq, PartialEq)]

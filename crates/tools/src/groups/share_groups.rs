@@ -4,23 +4,21 @@
 //! with code 0. Invalid options exit with 1, and so does a reset of a group with members.
 
 use clap::Parser;
-use ottla_client::groups::{self, Group, GroupType};
-use ottla_client::share_groups::{self, StartOffset, alter_offsets, start_offsets};
+use ottla_client::groups::{Group, GroupType};
+use ottla_client::share_groups::{self, StartOffset, start_offsets};
 use ottla_client::{Client, ClientError};
-use ottla_protocol::ErrorCode;
-use ottla_types::{Sort as _, SortedMap, SortedSet, TopicPartition};
+use ottla_operations::groups::Selection;
+use ottla_operations::groups::reset::InternalTopics;
+use ottla_types::{Sort as _, SortedMap, TopicPartition};
 
 use super::group_options::{
-    GroupOptions, ListOptions, Selection, View, cell, check_deletion, escape_members,
-    exclude_each_other, groups_of, print_error, print_list, report_deletions, require_one, usage,
+    GroupOptions, ListOptions, View, cell, escape_members, exclude_each_other, print_error,
+    print_list, require_one, usage,
 };
-use super::groups_reset::{
-    self, Allowed, Offsets, Plan, Plans, RelativeOptions, Reset, ResetOptions,
-};
+use super::groups_reset::{self, Allowed, RelativeOptions, Reset, ResetOptions};
 use super::layout::Layout;
-use super::shared_lookups::SharedLookups;
-use super::{groups_describe, json_output};
-use crate::table::{self, Column};
+use super::{groups_delete, groups_delete_offsets, groups_describe, json_output};
+use crate::table::Column;
 use crate::{Console, Failure, Given, Spelling, Tool};
 
 /// Shows share groups with their members and lag, moves their start offsets, or deletes them.
@@ -114,22 +112,27 @@ impl Options {
         } else if options.describe {
             describe(client, groups, options.view(), console)
         } else if options.reset_offsets {
+            options.only_group()?;
             let Self { topic: topics, all_topics, reset: options, .. } = self;
             let relative = &RelativeOptions::default();
             let reset = Reset {
                 groups,
+                kind: GroupType::Share,
                 topics,
                 all_topics: *all_topics,
                 options,
                 relative,
                 allowed: Allowed::AS_IN_KAFKA,
+                internal_topics: InternalTopics::Named(&[]),
                 as_json: false,
             };
-            reset_offsets(client, reset, console)
+            reset.run(client, console)
         } else if options.delete_offsets {
-            delete_offsets(client, groups.only_group()?, &self.topic, console)
+            let group = (options.only_group()?, GroupType::Share);
+            groups_delete_offsets::delete(client, group, &self.topic, Default::default(), console)
         } else {
-            delete(client, groups, options.if_exists, console)
+            let deletion = options.deletion(groups, GroupType::Share);
+            groups_delete::delete(client, &deletion, Default::default(), console)
         }
     }
 }
@@ -141,23 +144,6 @@ pub fn list(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     print_list(client, (GroupType::Share, &STATES), options, console)
-}
-
-/// Deletes share groups. With `if_exists`, a missing group is no error.
-pub fn delete(
-    client: &mut Client,
-    groups: &Selection,
-    if_exists: bool,
-    console: &mut Console<'_>,
-) -> Result<(), Failure> {
-    let names = SortedSet::from_iter(groups.names(client, GroupType::Share)?);
-    let listed = groups_of(client, GroupType::Share)?;
-    let results = names.iter().map(|group| {
-        let checked = check_deletion(&listed, GroupType::Share, group);
-        (group, checked.and_then(|()| groups::delete(client, group)))
-    });
-    let results = results.collect();
-    report_deletions(client, GroupType::Share, results, if_exists, console)
 }
 
 /// Prints the start offsets, the members or the state of each group.
@@ -192,86 +178,6 @@ pub fn describe(
         writeln!(console.out, "\n{}", lines.join("\n"))?;
     }
     Ok(())
-}
-
-/// Moves the start offsets of one group, or prints the result without changing them.
-pub fn reset_offsets(
-    client: &mut Client,
-    reset: Reset<'_>,
-    console: &mut Console<'_>,
-) -> Result<(), Failure> {
-    let Reset { options, allowed, .. } = reset;
-    let group = reset.groups.only_group()?;
-    match share_groups::describe(client, group) {
-        Ok(it) if matches!(it.state.as_str(), "Empty" | "Dead") => {}
-        Ok(_) => return Err(Failure::Message(format!("Share group '{group}' is not empty."))),
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
-            allowed.check_creation(group, GroupType::Share)?;
-        }
-        Err(error) => return Err(Failure::Message(error.to_string())),
-    }
-    let lookups = &SharedLookups::default();
-    let plan = Plan { reset, group, current: &current_offsets, lookups };
-    let offsets = if options.from_file.is_some() {
-        plan.of_file(client, console)?
-    } else {
-        let names = match reset.all_topics {
-            true => readable_offsets(client, group, console)?
-                .into_iter()
-                .map(|(name, _)| name)
-                .collect(),
-            false => groups_reset::all_partitions(client, reset.topics, console.spelling)?,
-        };
-        plan.of_partitions(client, &names, console)?
-    };
-    let mut plans = Plans::new();
-    if !offsets.is_empty() {
-        if reset.executes(&Ok(()), console) {
-            alter_offsets(client, group, &offsets).map_err(|it| not_altered(it, &offsets))?;
-        }
-        plans.insert(group, offsets);
-    }
-    reset.print(&plans, GroupType::Share, console.has_failed, console)
-}
-
-/// Deletes the start offsets that a group has in these topics.
-pub fn delete_offsets(
-    client: &mut Client,
-    group: &str,
-    topics: &[String],
-    console: &mut Console<'_>,
-) -> Result<(), Failure> {
-    let topics = topics.iter().map(String::as_str).collect();
-    let results = match share_groups::delete_offsets(client, group, &topics) {
-        Ok(results) => results,
-        Err(error) => {
-            print_error(console, &error.to_string())?;
-            topics.iter().map(|topic| ((*topic).to_owned(), Err(error.clone()))).collect()
-        }
-    };
-    console.has_failed |= results.iter().any(|(_, result)| result.is_err());
-    let rows = results.into_iter().map(|(topic, result)| {
-        [topic, result.map_or_else(|error| format!("Error: {error}"), |()| "Successful".into())]
-    });
-    let columns = [Column::growing("TOPIC"), Column::fixed("STATUS", 0)];
-    Ok(writeln!(console.out, "\n{}", table::lines(columns, rows.collect()).join("\n"))?)
-}
-
-/// A partition whose start offset cannot be read is an error: `--to-current` would take its end.
-fn current_offsets(client: &mut Client, group: &str) -> Result<Offsets, ClientError> {
-    let mut offsets = Offsets::new();
-    for (name, start) in start_offsets(client, group)? {
-        offsets.extend(start?.map(|start| (name, start.offset)));
-    }
-    Ok(offsets)
-}
-
-fn not_altered(error: ClientError, offsets: &Offsets) -> ClientError {
-    let Some(code) = error.code() else { return error };
-    let names = Vec::from_iter(offsets.keys().map(ToString::to_string)).join(", ");
-    let text =
-        format!("{error} Failed altering group offsets for the following partitions: [{names}]");
-    ClientError::refused(code, text)
 }
 
 /// The partitions whose start offsets can be read. Kafka's tool says nothing about the others.

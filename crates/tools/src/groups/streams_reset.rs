@@ -10,22 +10,23 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser;
 use ottla_client::consumer::{FetchSettings, Reset};
-use ottla_client::groups::{GroupMember, GroupType, commit, describe_any, remove_members};
-use ottla_client::offsets::{LogOffsets, log_offsets};
+use ottla_client::groups::{
+    GroupMember, GroupType, commit, committed, describe_any, remove_members,
+};
+use ottla_client::offsets::{LogOffsets, list_offsets, log_offsets};
 use ottla_client::{Client, ClientError};
 use ottla_config::group::duration_millis;
 use ottla_formats::escape::visible;
 use ottla_formats::offsets_file;
+use ottla_operations::groups::Offsets;
+use ottla_operations::groups::streams::is_named_as_internal;
 use ottla_operations::plan::Mode;
 use ottla_operations::topics::requests;
 use ottla_protocol::ErrorCode;
 use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
 use super::group_options::exclude_each_other;
-use super::groups_reset::{Offsets, committed_offsets};
 use super::other_applications::{Owner, owner};
-use super::shared_lookups::SharedLookups;
-use super::streams_groups::is_named_as_internal;
 use crate::client_config::ClientConfig;
 use crate::dates::timestamp_millis;
 use crate::text_file::read_text;
@@ -331,11 +332,11 @@ impl ApplicationReset<'_, '_> {
 
     /// Without a committed offset, the shift begins where a new consumer would.
     fn shifted(&mut self, logs: &Logs, shift: i64) -> Result<Offsets, Failure> {
-        let committed = committed_offsets(&mut self.client, self.application)?;
+        let committed = committed(&mut self.client, self.application)?;
         let reset = self.consumer.reset;
         self.within_logs(logs, &|name, log| {
             let position = match (committed.get(name), reset) {
-                (Some(offset), _) => *offset,
+                (Some(committed), _) => committed.offset,
                 (None, Reset::Earliest) => log.start,
                 (None, Reset::Latest) => log.end,
                 (None, _) => {
@@ -351,10 +352,10 @@ impl ApplicationReset<'_, '_> {
     fn at_time(&mut self, logs: &Logs, millis: i64) -> Result<Offsets, Failure> {
         // A negative timestamp would stand for the start or the end of the log.
         let times = logs.keys().map(|name| (name.clone(), millis.max(0))).collect();
-        let found = SharedLookups::default().offsets_at(&mut self.client, &times)?;
+        let found = list_offsets(&mut self.client, &times)?;
         let mut offsets = Offsets::new();
         for (name, log) in logs {
-            let offset = *found.get(name).ok_or(ClientError::MissingResult)?;
+            let offset = found.get(name).ok_or(ClientError::MissingResult)?.clone()?;
             if offset < 0 {
                 self.say(format_args!(
                     "Partition {} from topic {} is empty, without a committed record. Falling back \

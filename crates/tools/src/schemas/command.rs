@@ -9,11 +9,13 @@ use ottla_formats::schemas::client::{SchemaReference, malformed, segment};
 use ottla_formats::schemas::listing::{Listing, Versions};
 use ottla_formats::schemas::loader::{declares_json_schema, text_of, text_to_register};
 use ottla_formats::schemas::{Loader, Registration, RegistryClient, SchemaId, SchemaVersion};
+use ottla_operations::schemas::{self, level, register};
 use ottla_schemas::Format;
 use serde::Deserialize as _;
 
-use super::deletion::Deletion;
+use super::deletion::{Deletion, note_unchecked};
 use super::options::{ImportOption, RegistryOption, Version, version};
+use crate::changes::ChangeOptions;
 use crate::client_config::ClientConfig;
 use crate::json_output::object;
 use crate::records::topic_options::SettingOptions;
@@ -88,10 +90,16 @@ enum Action {
     #[command(after_help = "Examples:
   ottla schemas register orders-value order.avsc
   ottla schemas register orders-value proto/ --message shop.Order")]
-    Register(NewSchema),
+    Register {
+        #[command(flatten)]
+        schema: NewSchema,
+        #[command(flatten)]
+        change: ChangeOptions,
+    },
     /// Check whether a schema is compatible with a subject, without registering it.
     #[command(
-        after_help = "If the schema is not compatible, the command prints why and exits with 1.
+        after_help = "If the schema is not compatible, the command prints why and exits with 1. Unlike a registry,
+it also refuses a logical type that changes values, such as another scale or time unit.
 
 Example:
   ottla schemas check orders-value order-v2.avsc"
@@ -119,6 +127,8 @@ Example:
         /// Succeed even if the subject has no versions yet.
         #[arg(long)]
         new_subject: bool,
+        #[command(flatten)]
+        change: ChangeOptions,
         #[command(flatten)]
         settings: SettingOptions,
     },
@@ -279,7 +289,9 @@ impl Tool for Options {
             Action::List { settings, .. }
             | Action::Show { settings, .. }
             | Action::Compatibility { settings, .. } => settings,
-            Action::Register(new) | Action::Check { schema: new, .. } => &new.settings,
+            Action::Register { schema: new, .. } | Action::Check { schema: new, .. } => {
+                &new.settings
+            }
             Action::Delete(deletion) => &deletion.settings,
         };
         let mut config = ClientConfig::new(&settings.properties()?);
@@ -307,30 +319,80 @@ impl Tool for Options {
                 };
                 if json { print_json(&found, console) } else { print_text(&found.schema, console) }
             }
-            Action::Register(new) => {
-                let id = new.read(&registry, console)?.register(&registry)?;
-                Ok(writeln!(console.out, "{id}")?)
+            Action::Register { schema, change } => {
+                register(&registry, schema.read(&registry, console)?, change, console)
             }
             Action::Check { schema, new_subject, json } => {
-                let reasons = schema.read(&registry, console)?.incompatibilities(&registry)?;
-                if reasons.is_none() && !new_subject {
-                    require_subject(&registry, &schema.subject)?;
-                }
+                let reasons =
+                    register::check(&registry, &schema.read(&registry, console)?, new_subject)?;
                 print_verdict(&schema.subject, reasons, json, console)
             }
             Action::Delete(deletion) => deletion.run(&registry, console),
-            Action::Compatibility { subject, level, new_subject, .. } => {
-                if !new_subject {
-                    require_subject(&registry, &subject)?;
-                }
-                let level = match level.map(|it| it.to_ascii_uppercase()) {
-                    Some(level) => registry.set_compatibility(&subject, &level).map(|()| level)?,
-                    None => registry.compatibility(&subject)?,
+            Action::Compatibility { subject, level, new_subject, change, .. } => {
+                let (steps, level) = match level {
+                    Some(level) => {
+                        let plan = level::Plan::new(&registry, &subject, &level, new_subject)?;
+                        let planned = (plan.steps(), plan.new.clone());
+                        if !change.dry_run {
+                            plan.run(&registry)?;
+                        }
+                        planned
+                    }
+                    None if new_subject => (Vec::new(), registry.compatibility(&subject)?),
+                    None => {
+                        schemas::require_versions(&registry, &subject)?;
+                        (Vec::new(), registry.compatibility(&subject)?)
+                    }
                 };
+                if change.json || change.dry_run && !steps.is_empty() {
+                    let fields = vec![("subject", subject.into()), ("level", level.into())];
+                    return change.print(&steps, fields, console);
+                }
                 Ok(writeln!(console.out, "{}", visible(&level))?)
             }
         }
     }
+}
+
+impl From<schemas::Error> for Failure {
+    fn from(error: schemas::Error) -> Self {
+        let advice = match error {
+            schemas::Error::Registry(error) => return error.into(),
+            schemas::Error::NoVersions(_) => {
+                " `ottla schemas list` shows all subjects. If this one is new, add --new-subject."
+            }
+            _ => "",
+        };
+        let lines = Vec::from_iter(error.to_string().lines().map(visible));
+        Self::Message(lines.join("\n") + advice)
+    }
+}
+
+fn register(
+    registry: &RegistryClient<'_>,
+    schema: Registration,
+    change: ChangeOptions,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let plan = register::Plan::new(registry, schema)?;
+    let (steps, subject) = (plan.steps(), plan.schema.subject.clone());
+    if !plan.changed_meanings.is_empty() {
+        let reasons = visible(&plan.changed_meanings.join(". "));
+        console.note(&format!(
+            "Note: The registry accepts this schema, but it changes values. {reasons}."
+        ));
+    }
+    note_unchecked(plan.unchecked.as_ref(), change, console);
+    let outcome = (!change.dry_run).then(|| plan.run(registry)).transpose()?;
+    if let Some(outcome) = outcome.as_ref().filter(|_| !change.json) {
+        return Ok(writeln!(console.out, "{}", outcome.id)?);
+    }
+    let fields = vec![
+        ("subject", subject.into()),
+        ("id", outcome.as_ref().map(|it| it.id).into()),
+        ("version", outcome.and_then(|it| it.version).into()),
+    ];
+    change.print(&steps, fields, console)
 }
 
 fn list(
@@ -389,25 +451,9 @@ fn print_verdict(
         return print_json(&verdict, console);
     }
     if let Some(reasons) = reasons {
-        let lines: String = reasons.iter().map(|it| "\n  ".to_owned() + &visible(it)).collect();
-        return Err(Failure::Message(format!(
-            "The schema is not compatible with {subject}:{lines}"
-        )));
+        return Err(schemas::Error::Incompatible { subject: subject.to_owned(), reasons }.into());
     }
     Ok(writeln!(console.out, "The schema is compatible with {subject}.")?)
-}
-
-/// Returns an error unless the subject has versions. A misspelt one takes any schema, and any level.
-fn require_subject(registry: &RegistryClient<'_>, subject: &str) -> Result<(), Failure> {
-    match registry.versions(subject) {
-        Ok(versions) if !versions.is_empty() => Ok(()),
-        Err(error) if !error.is_missing() => Err(error.into()),
-        _ => Err(Failure::Message(format!(
-            "The subject {} has no versions. `ottla schemas list` shows all subjects. If this one \
-             is new, add --new-subject.",
-            visible(subject)
-        ))),
-    }
 }
 
 fn print_table(versions: &[SchemaVersion], console: &mut Console<'_>) -> Result<(), Failure> {

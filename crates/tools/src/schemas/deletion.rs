@@ -2,10 +2,11 @@
 
 use clap::Args;
 use ottla_formats::escape::visible;
-use ottla_formats::schemas::client::malformed;
 use ottla_formats::schemas::{RegistryClient, RegistryError};
+use ottla_operations::schemas::delete::{self, Outcome, Plan, Versions};
 
 use super::options::{Version, version};
+use crate::changes::ChangeOptions;
 use crate::records::topic_options::SettingOptions;
 use crate::{Console, Failure};
 
@@ -24,6 +25,8 @@ pub struct Deletion {
     #[arg(long)]
     if_exists: bool,
     #[command(flatten)]
+    change: ChangeOptions,
+    #[command(flatten)]
     pub settings: SettingOptions,
 }
 
@@ -33,33 +36,47 @@ impl Deletion {
         registry: &RegistryClient<'_>,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
-        let subject = visible(&self.subject);
-        // Both steps of a hard delete must mean the same version.
-        let version = match self.version {
-            Some(Version(None)) => match registry.version(&self.subject, None) {
-                Err(error) if self.if_exists && error.is_missing() => return Ok(()),
-                latest => Some(latest?.version.ok_or_else(malformed)?),
-            },
-            given => given.and_then(|it| it.0),
+        let Self { subject, permanent: is_permanent, if_exists, change, .. } = self;
+        let versions =
+            self.version.map_or(Versions::All, |it| it.0.map_or(Versions::Latest, Versions::One));
+        let deletion = delete::Deletion {
+            subject,
+            versions,
+            is_permanent: *is_permanent,
+            if_exists: *if_exists,
         };
-        let name = match version {
-            Some(version) => format!("version {version} of subject {subject}"),
-            None => format!("subject {subject}"),
+        let plan = Plan::new(registry, deletion)?;
+        note_unchecked(plan.unchecked.as_ref(), *change, console);
+        let steps = plan.steps();
+        let fields =
+            vec![("subject", subject.as_str().into()), ("versions", plan.versions.clone().into())];
+        let name = match plan.version {
+            Some(version) => format!("version {version} of subject {}", visible(subject)),
+            None => format!("subject {}", visible(subject)),
         };
-        // A registry accepts a hard delete only after a soft delete.
-        let mut result = registry.delete(&self.subject, version);
-        if self.permanent && result.as_ref().err().is_none_or(RegistryError::is_missing) {
-            let was_soft_deleted_now = result.is_ok();
-            result = registry.delete_permanently(&self.subject, version);
-            if was_soft_deleted_now && result.is_err() {
+        match (!change.dry_run).then(|| plan.run(registry)).transpose()? {
+            Some(Outcome::NotPermanently(error)) => {
                 console.gap(&format!("Deleted {name}, but not permanently."));
+                Err(error.into())
             }
+            _ if !change.is_plain() => change.print(&steps, fields, console),
+            Some(Outcome::Deleted) => {
+                let verb = if *is_permanent { "Permanently deleted" } else { "Deleted" };
+                Ok(writeln!(console.out, "{verb} {name}.")?)
+            }
+            Some(Outcome::Missing) | None => Ok(()),
         }
-        match result {
-            Ok(()) if self.permanent => Ok(writeln!(console.out, "Permanently deleted {name}.")?),
-            Ok(()) => Ok(writeln!(console.out, "Deleted {name}.")?),
-            Err(error) if self.if_exists && error.is_missing() => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+    }
+}
+
+/// Reports what a plan could not check. That matters only to a dry run, because a registry checks a change.
+pub fn note_unchecked(
+    error: Option<&RegistryError>,
+    change: ChangeOptions,
+    console: &mut Console<'_>,
+) {
+    if let Some(error) = error.filter(|_| change.dry_run) {
+        let reason = visible(&error.to_string());
+        console.gap(&format!("It is not certain that the registry would accept this: {reason}"));
     }
 }

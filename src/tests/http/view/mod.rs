@@ -334,7 +334,7 @@ fn a_topic_has_its_consumers_whose_offsets_can_be_reset() {
         ("earliest", 3),
         ("latest&topic=orders", 0),
         ("offset&at=2", 1),
-        ("offset&at=99", 0),
+        ("offset&at=99&nearest=true", 0),
         ("time&at=1", 3),
         ("shift&at=2&topic=orders&partition=0", 1),
         ("shift&at=-9", 3),
@@ -347,6 +347,9 @@ fn a_topic_has_its_consumers_whose_offsets_can_be_reset() {
     let preview = &data(&node, "reset-offsets?name=billing&to=earliest")["partitions"][0];
     assert_eq!((preview["old"].as_i64(), preview["new"].as_i64(), lag()), (Some(3), Some(0), 0));
     assert_eq!(post(&node, OWN, "reset-offsets", "name=billing&to=offset"), "400");
+    for outside in ["offset&at=99", "shift&at=1"] {
+        assert_eq!(post(&node, OWN, "reset-offsets", &format!("name=billing&to={outside}")), "409");
+    }
     for stale in ["2:1", ":1", "3:4"] {
         let form = format!("name=billing&to=offsets&offsets=orders:0:{stale}");
         assert_eq!(post(&node, OWN, "reset-offsets", &form), "412", "{stale}");
@@ -356,6 +359,27 @@ fn a_topic_has_its_consumers_whose_offsets_can_be_reset() {
         assert_eq!(post(&node, OWN, "reset-offsets", &form), status);
     }
     assert_eq!(post(&node, OWN, "reset-offsets", "name=nobody&to=latest"), "404");
+}
+
+#[test]
+fn a_lag_says_how_many_of_its_records_are_gone() {
+    let node = node_with(&[("ottla.http.view.write.enable", "true")]);
+    use_topic(&mut node.client(), "orders", "billing");
+    for (before, gone) in [(1, 0), (2, 1), (3, 2)] {
+        assert_eq!(
+            post(&node, OWN, "empty-topic", &format!("name=orders&before=0:{before}")),
+            "200"
+        );
+        let row = data(&node, "groups")["groups"][0].take();
+        for shown in [row, data(&node, "group?name=billing")["partitions"][0].take()] {
+            assert_eq!((&shown["lag"], &shown["gone"]), (&2.into(), &gone.into()));
+        }
+    }
+    for (fields, status) in
+        [("check=true", "200"), ("partitions=0", "412"), ("partitions=1", "200")]
+    {
+        assert_eq!(post(&node, OWN, "delete-group", &format!("name=billing&{fields}")), status);
+    }
 }
 
 #[test]

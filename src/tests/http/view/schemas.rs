@@ -92,6 +92,16 @@ fn alice_sees_only_her_schemas(cluster: &SecuredCluster, url: &str, config: &Pat
     let reference = r#""references":[{"name":"a","subject":"hidden-key","version":1}]}"#;
     let referring = int.replace('}', &format!(",{reference}"));
     assert_eq!(alice(&format!("register-schema name=open-value{referring}")), 403);
+    // The preview refuses a referenced version, and names only a subject that the user may see.
+    let admin = |request: &str| plain(page, "admin:admin-secret", &format!("/api/{request}"));
+    assert_eq!(admin(&format!("register-schema name=open-part{int}")).0, 200);
+    let referring = referring.replace("hidden-key", "open-part");
+    assert_eq!(admin(&format!("register-schema name=hidden-key{referring}")).0, 200);
+    let preview = "delete-schema name=open-part&check=true";
+    let (status, body) = admin(preview);
+    assert!(status == 409 && body.contains("hidden-key refers to it"), "{body}");
+    let (_, body) = plain(page, "alice:alice-secret", &format!("/api/{preview}"));
+    assert!(!body.contains("hidden"), "{body}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 import { link } from './address.js';
 import { get, getHistory, getOnce, post, topicNames } from './api.js';
 import { charts, hints, lagSum } from './charts.js';
-import { action, dialog, stale } from './dialogs.js';
+import { action, dialog } from './dialogs.js';
 import { anchor, badge, element, empty, facts, heading, input, select, small, suggestions, tabs } from './elements.js';
 import { list, table } from './tables.js';
 import { ZONE, count, millisOf, number, sum, time } from './values.js';
@@ -18,8 +18,13 @@ function lagText({ lag, unknown, uncommitted, beyond, topics }) {
   return topics === 0 ? 'unknown' : lagSum(lag, unknown + beyond, uncommitted);
 }
 
+// A lag also counts records that were deleted before the group came to them.
+/** @type {(gone: number) => Content} */
+const goneBadge = gone => gone > 0 && badge(`${number(gone)} deleted unread`, 'warning');
+
 /** @type {(lag: Lag) => Content} */
-const lagBadges = ({ unknown, beyond, uncommitted }) => [
+const lagBadges = ({ unknown, beyond, uncommitted, gone }) => [
+  goneBadge(gone),
   unknown > 0 && badge(`${number(unknown)} offline`, 'alert'),
   beyond > 0 && badge('beyond the end', 'alert'),
   uncommitted > 0 && badge(`no commit in ${count(uncommitted, 'partition')}`, 'warning'),
@@ -29,7 +34,7 @@ const lagBadges = ({ unknown, beyond, uncommitted }) => [
 function partitionLag(one) {
   if (one.unknown) return badge('offline', 'alert');
   if (isBeyond(one)) return badge('beyond the end', 'alert');
-  return [one.uncommitted > 0 && '≤ ', number(one.lag ?? one.uncommitted)];
+  return [one.uncommitted > 0 && '≤ ', number(one.lag ?? one.uncommitted), one.gone > 0 && ' ', goneBadge(one.gone)];
 }
 
 /** @type {(partitions: Position[]) => string[]} */
@@ -63,6 +68,7 @@ export async function group([name, tab]) {
     unknown: sum(partitions, one => one.unknown),
     uncommitted: sum(partitions, one => one.uncommitted > 0),
     beyond: sum(partitions, isBeyond),
+    gone: sum(partitions, one => one.gone),
     topics: topicsOf(partitions).length,
   };
   /** @type {Record<string, () => Content>} */
@@ -77,6 +83,8 @@ export async function group([name, tab]) {
       ],
     }),
     facts(['Lag', [lagText(lag), ' ', lagBadges(lag)]], ['Type', type], ['Members', members.length], ['Epoch', epochs?.[0]], ['Assignment epoch', epochs?.[1]], ['Assignor', assignor], ['Coordinator', coordinator]),
+    lag.gone > 0 && element('p', {}, `${count(lag.gone, 'offset')} of this lag cannot be read any more, because those records are gone. `,
+      'The topic was emptied, or its retention has deleted them. A consumer goes on where its auto.offset.reset says.'),
     charts(history, 'lag', 'reads'),
     hints(history),
     tabs('Group', [['Offsets'], ['Members', 'members'], ['Rebalances', 'rebalances']].map(([title, ...path]) => [link('groups', name, ...path), title, tab === path[0]])),
@@ -119,21 +127,18 @@ const rebalances = history => table('rebalances', [[`Time in ${ZONE}`, 'at', 'li
   history?.notices.map(([at, text]) => ({ at, text })).sort((a, b) => b.at - a.at) ?? [],
   history ? empty('No recent rebalances.', 'A broker remembers them until it is restarted.') : empty('This requires the Describe permission on the cluster.'));
 
-/** @type {(name: string) => Promise<number>} */
-const committedPartitions = async name => sum((await getOnce('group', { name })).partitions, one => one.committed != null);
-
 /** @type {(name: string) => void} */
 const deleteGroup = name => dialog(`Delete ${name}`, {
   preview: async (_, shown) => {
-    const committed = await committedPartitions(name);
-    shown.partitions = String(committed);
-    return `Its offsets in ${count(committed, 'partition')} will be permanently deleted.`;
+    /** @type {{ steps?: string[], partitions?: number }} */
+    const { steps, partitions } = await post('delete-group', { name, check: true });
+    shown.partitions = String(partitions ?? '');
+    return [steps.join(' '), ' This cannot be undone.'];
   },
   confirm: 'Delete group',
   isDestructive: true,
   send: async (_, shown) => {
-    if (await committedPartitions(name) > Number(shown.partitions)) throw stale("The group's offsets");
-    await post('delete-group', { name });
+    await post('delete-group', { name, ...shown });
     location.assign(link('groups'));
     return `Deleted ${name}.`;
   },
@@ -148,12 +153,12 @@ async function reset(name, partitions, chosen) {
   const isOther = ({ topic = OTHER_TOPIC }) => topic === OTHER_TOPIC;
   /** @type {(values: Values) => Query} */
   const asked = values => {
-    const { partition, to } = values;
+    const { partition, to, nearest } = values;
     const topic = isOther(values) ? values.other.trim() : values.topic;
     if (isOther(values) && !topic) throw new Error('Enter the topic.');
     const at = values[to];
     if (at === '') throw new Error(`Enter the ${to === 'shift' ? 'number of offsets' : to}.`);
-    return { name, topic, partition, to, at: to === 'time' ? millisOf(at) : at };
+    return { name, topic, partition, to, nearest, at: to === 'time' ? millisOf(at) : at };
   };
   /** @type {(target: string) => FieldOptions} */
   const only = target => ({ when: ({ to }) => to === target, 'data-sent-as': 'at' });
@@ -167,10 +172,10 @@ async function reset(name, partitions, chosen) {
       input('offset', 'Offset', { type: 'number', min: 0, ...only('offset') }),
       input('time', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, ...only('time') }),
       input('shift', 'Shift by (negative goes back)', { type: 'number', placeholder: '-10', ...only('shift') }),
+      select('nearest', 'Outside a partition', [['false', 'Refuse the reset'], ['true', 'Use its start or end']], { when: ({ to }) => !['earliest', 'latest'].includes(to) }),
     ],
     preview: async (values, shown) => {
-      const { partitions: moves } = await getOnce('reset-offsets', asked(values));
-      if (!moves.length) throw new Error('The group has no offset there.');
+      const { partitions: moves, notes } = await getOnce('reset-offsets', asked(values));
       shown.offsets = moves.map(one => `${one.topic}:${one.index}:${one.old ?? ''}:${one.new}`).join();
       const first = sum(moves, one => one.old === null);
       /** @type {(sign: number) => number} */
@@ -181,6 +186,7 @@ async function reset(name, partitions, chosen) {
         table('preview', [['Partition', null, '', one => `${one.topic}-${one.index}`], ['Old offset', null, 'number', one => number(one.old)],
           ['New offset', null, 'number', one => number(one.new)]], moves.slice(0, PREVIEWED)),
         moves.length > PREVIEWED && small(`and ${count(moves.length - PREVIEWED, 'more partition')}`),
+        notes.slice(0, PREVIEWED).map(note => element('p', {}, note)),
       ];
     },
     confirm: 'Reset offsets',

@@ -57,6 +57,9 @@ export async function subject([name, tab], query) {
   ];
 }
 
+/** @type {(plan: { steps?: string[], warnings?: string[] }) => Content} */
+const planned = ({ steps, warnings }) => [steps.length ? steps.map(one => element('p', {}, one)) : 'The subject has this schema already.', warnings.map(one => problem(one))];
+
 // Registers a schema, or only checks it. It begins as the version `from`.
 /** @type {(verb: 'Register' | 'Check', subjectName?: string, from?: Version) => void} */
 function edit(verb, subjectName, from) {
@@ -77,6 +80,7 @@ function edit(verb, subjectName, from) {
     if (verb === 'Register' && isTyped()) return null;
     const fields = await form(values);
     if (!fields.name) return null;
+    if (verb === 'Register') return planned(await post('register-schema', { ...fields, check: true }));
     /** @type {{ problems?: string[], subjects?: string[], warnings?: string[] }} */
     const { problems, subjects: all = [], warnings = [] } = await post('check-schema', fields);
     if (problems) throw new Error(['The schema is not compatible.', ...problems].join('\n'));
@@ -95,11 +99,11 @@ function edit(verb, subjectName, from) {
     send: async values => {
       if (verb === 'Check') return undefined;
       const fields = await form(values);
-      /** @type {{ id?: number, version?: number, added?: boolean }} */
-      const { id, version, added } = await post('register-schema', fields);
+      /** @type {{ id?: number, version?: number, added?: boolean, warnings?: string[] }} */
+      const { id, version, added, warnings } = await post('register-schema', fields);
       location.assign(link('schemas', fields.name) + (added === false ? `?version=${version}` : ''));
       if (added === null) return `The subject has this schema, with the id ${id}.`;
-      return added ? `Registered version ${version} with the id ${id}.` : `No version was added, because this schema is already version ${version}.`;
+      return added ? [`Registered version ${version} with the id ${id}.`, ...warnings].join(' ') : `No version was added, because this schema is already version ${version}.`;
     },
   });
 }
@@ -108,10 +112,10 @@ function edit(verb, subjectName, from) {
 const remove = (name, versions, shown) => dialog(`Delete from ${name}`, {
   fields: [select('version', 'Delete', [...versions.toReversed().map(one => [one, `Version ${one}`]), ['', 'The subject, with all versions']], { value: shown })],
   preview: async ({ version }, promised) => {
-    if (version) return `Version ${version} will be deleted. Records that were written with it can still be read.`;
-    const all = (await getOnce('subject', { name })).versions;
-    promised.versions = all.join();
-    return `${count(all.length, 'version')} will be deleted. Records that were written with them can still be read.`;
+    /** @type {{ steps?: string[], versions?: string }} */
+    const plan = await post('delete-schema', { name, version, check: true });
+    promised.versions = plan.versions;
+    return planned(plan);
   },
   confirm: 'Delete',
   isDestructive: true,

@@ -38,9 +38,9 @@ type Partition = {
   index: number; leader: number; replicas: number[]; isr: number[]; start: number; end: number; size: number;
   tiers?: { error: string; first_local: number; last_remote: number; remote_size: number };
 };
-type Lag = { lag: number; unknown: number; uncommitted: number; beyond: number; topics: number };
+type Lag = { lag: number; unknown: number; uncommitted: number; beyond: number; gone: number; topics: number };
 type GroupRow = Lag & { name: string; state: string };
-type Position = { topic: string; index: number; committed: number; end: number; lag: number; unknown: boolean; uncommitted: number; member: string; readers: number };
+type Position = { topic: string; index: number; committed: number; end: number; lag: number; gone: number; unknown: boolean; uncommitted: number; member: string; readers: number };
 type Group = {
   type: string; state: string; assignor: string; coordinator: number; epochs: number[]; partitions: Position[];
   members: { id: string; instance: string; client: string; host: string; process: string; classic: boolean; assignment: string[]; target: string[] }[];
@@ -70,7 +70,7 @@ type Responses = {
   topic: { id: string; partitions: Partition[]; settings: Setting[]; internal: boolean };
   consumers: { groups: GroupRow[]; unsearched: number };
   group: Group;
-  'reset-offsets': { partitions: { topic: string; index: number; old: number; new: number }[] };
+  'reset-offsets': { partitions: { topic: string; index: number; old: number; new: number }[]; notes: string[] };
   record: TopicRecord;
   records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; condition?: string; mismatch?: string; unseen?: { path: string; typo: string | null }[] };
   count: Step & { origins: Origin[]; condition?: string };

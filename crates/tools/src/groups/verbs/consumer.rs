@@ -2,15 +2,18 @@
 
 use clap::{ArgGroup, Parser, Subcommand};
 use ottla_client::Client;
+use ottla_client::groups::GroupType;
+use ottla_operations::groups::reset::InternalTopics;
 
 use super::{
     Connection, DeleteOptions, GroupName, GroupNames, ResetFormats, ResetTopics, check_reset,
     note_preview,
 };
+use crate::groups::consumer_groups;
 use crate::groups::group_options::{ListOptions, View};
+use crate::groups::groups_delete_offsets::{self, OffsetDeletionOptions};
 use crate::groups::groups_reset::{Allowed, RelativeOptions, Reset, ResetOptions};
 use crate::groups::list::{self, TypeFilter};
-use crate::groups::{consumer_groups, groups_delete_offsets};
 use crate::{Console, Failure, Given, Syntax, Tool};
 
 /// List groups, show their lag, reset their offsets, or delete them.
@@ -125,6 +128,8 @@ Without --execute, it only shows a preview.")]
         /// The topic, or TOPIC:0,1 for some partitions; may be repeated.
         #[arg(long, required = true)]
         topic: Vec<String>,
+        #[command(flatten)]
+        options: OffsetDeletionOptions,
     },
     /// Delete a group whose consumers are stopped, with its offsets.
     #[command(after_help = "Examples:
@@ -169,24 +174,24 @@ impl Verb {
                 let (groups, all_topics) = (&groups.selection(), topics.all_topics);
                 let reset = Reset {
                     groups,
+                    kind: GroupType::Consumer,
                     topics: &topics.topic,
                     all_topics,
                     options,
                     relative,
                     allowed: *allowed,
+                    internal_topics: InternalTopics::Named(&[]),
                     as_json: formats.json,
                 };
                 check_reset(&reset, "--topic TOPIC or --all-topics")?;
-                consumer_groups::reset_offsets(client, reset, console)?;
+                reset.run(client, console)?;
                 note_preview(&reset, console)
             }
-            Self::DeleteOffsets { group, topic } => {
-                groups_delete_offsets::of_topics(client, &group.name, topic, console)
+            Self::DeleteOffsets { group, topic, options } => {
+                let group = (group.name(), GroupType::Consumer);
+                groups_delete_offsets::delete(client, group, topic, *options, console)
             }
-            Self::Delete(options) => {
-                let groups = &options.selection(client)?;
-                consumer_groups::delete(client, groups, options.if_exists, console)
-            }
+            Self::Delete(options) => options.run(client, GroupType::Consumer, false, console),
         }
     }
 }

@@ -11,11 +11,15 @@ use std::time::Duration;
 
 use clap::{Arg, Args};
 use ottla_client::Client;
+use ottla_client::groups::GroupType;
 use ottla_formats::units::{duration_or_millis, whole_millis};
-use ottla_types::SortedSet;
+use ottla_operations::groups::Selection;
+use ottla_operations::groups::delete::Deletion;
 
-use super::group_options::{Selection, usage};
+use super::group_options::usage;
+use super::groups_delete;
 use super::groups_reset::Reset;
+use crate::changes::ChangeOptions;
 use crate::records::topic_options::ClusterOptions;
 use crate::{Console, Failure};
 
@@ -38,10 +42,13 @@ impl Connection {
 #[derive(Debug, Args)]
 struct GroupNames {
     /// The names of the groups.
-    #[arg(value_name = "GROUP", required_unless_present = "all_groups")]
+    #[arg(value_name = "GROUP", required_unless_present_any = ["group", "all_groups"])]
     names: Vec<String>,
+    /// Another way to name a group; may be repeated.
+    #[arg(long)]
+    group: Vec<String>,
     /// Use all groups instead of naming them.
-    #[arg(long, conflicts_with = "names")]
+    #[arg(long, conflicts_with_all = ["names", "group"])]
     all_groups: bool,
 }
 
@@ -49,7 +56,7 @@ impl GroupNames {
     fn selection(&self) -> Selection {
         match self.all_groups {
             true => Selection::All,
-            false => Selection::Named(self.names.clone()),
+            false => Selection::Named([&self.names[..], &self.group].concat()),
         }
     }
 }
@@ -58,8 +65,17 @@ impl GroupNames {
 #[derive(Debug, Args)]
 struct GroupName {
     /// The name of the group.
-    #[arg(value_name = "GROUP")]
-    name: String,
+    #[arg(value_name = "GROUP", required_unless_present = "group")]
+    name: Option<String>,
+    /// Another way to name the group.
+    #[arg(long, conflicts_with = "name")]
+    group: Option<String>,
+}
+
+impl GroupName {
+    fn name(&self) -> &str {
+        self.name.as_deref().or(self.group.as_deref()).unwrap_or_default()
+    }
 }
 
 #[derive(Debug, Args)]
@@ -69,23 +85,28 @@ struct DeleteOptions {
     /// Succeed even if a group does not exist.
     #[arg(long)]
     if_exists: bool,
+    #[command(flatten)]
+    change: ChangeOptions,
 }
 
 impl DeleteOptions {
-    /// Returns the groups to delete. If one of several names is mistyped, no group must be deleted.
-    fn selection(&self, client: &mut Client) -> Result<Selection, Failure> {
-        let names = &self.groups.names;
-        if names.len() > 1 && !self.if_exists {
-            let all = client.groups(&[], &[])?;
-            let all = SortedSet::from_iter(all.iter().map(|group| &*group.group_id));
-            if let Some(name) = names.iter().find(|name| !all.contains(name.as_str())) {
-                return Err(Failure::Message(format!(
-                    "Group '{name}' does not exist, so no group was deleted. To skip missing \
-                     groups, add --if-exists."
-                )));
-            }
-        }
-        Ok(self.groups.selection())
+    fn run(
+        &self,
+        client: &mut Client,
+        kind: GroupType,
+        with_internal_topics: bool,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let deletion = Deletion {
+            groups: &self.groups.selection(),
+            kind,
+            if_exists: self.if_exists,
+            with_internal_topics,
+            as_in_kafka: false,
+            will_run: !self.change.dry_run,
+            is_visible: &|_| true,
+        };
+        groups_delete::delete(client, &deletion, self.change, console)
     }
 }
 

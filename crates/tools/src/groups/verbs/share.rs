@@ -1,12 +1,16 @@
 //! The verbs of `ottla share-groups`.
 
 use clap::{ArgGroup, Parser, Subcommand};
+use ottla_client::groups::GroupType;
+use ottla_operations::groups::Selection;
+use ottla_operations::groups::reset::InternalTopics;
 
 use super::{
     Connection, DeleteOptions, GroupName, GroupNames, ResetFormats, ResetTopics, check_reset,
     note_preview, require_mode,
 };
-use crate::groups::group_options::{ListOptions, Selection, View};
+use crate::groups::group_options::{ListOptions, View};
+use crate::groups::groups_delete_offsets::{self, OffsetDeletionOptions};
 use crate::groups::groups_reset::{Allowed, RelativeOptions, Reset, ResetOptions};
 use crate::groups::share_groups;
 use crate::{Console, Failure, Given, Syntax, Tool};
@@ -69,6 +73,8 @@ In a pipe, it prints only the names, unless you add --state.")]
         /// The topic; may be repeated.
         #[arg(long, required = true)]
         topic: Vec<String>,
+        #[command(flatten)]
+        options: OffsetDeletionOptions,
     },
     /// Delete a group whose consumers are stopped.
     #[command(after_help = "Examples:
@@ -88,26 +94,26 @@ impl Tool for ShareGroups {
             }
             Verb::ResetOffsets { group, topics, options, allowed, formats } => {
                 let reset = Reset {
-                    groups: &Selection::Named(vec![group.name.clone()]),
+                    groups: &Selection::Named(vec![group.name().to_owned()]),
+                    kind: GroupType::Share,
                     topics: &topics.topic,
                     all_topics: topics.all_topics,
                     options,
                     relative: &RelativeOptions::default(),
                     allowed: *allowed,
+                    internal_topics: InternalTopics::Named(&[]),
                     as_json: formats.json,
                 };
                 check_reset(&reset, "--topic TOPIC or --all-topics")?;
                 require_mode(&reset)?;
-                share_groups::reset_offsets(client, reset, console)?;
+                reset.run(client, console)?;
                 note_preview(&reset, console)
             }
-            Verb::DeleteOffsets { group, topic } => {
-                share_groups::delete_offsets(client, &group.name, topic, console)
+            Verb::DeleteOffsets { group, topic, options } => {
+                let group = (group.name(), GroupType::Share);
+                groups_delete_offsets::delete(client, group, topic, *options, console)
             }
-            Verb::Delete(options) => {
-                let groups = &options.selection(client)?;
-                share_groups::delete(client, groups, options.if_exists, console)
-            }
+            Verb::Delete(options) => options.run(client, GroupType::Share, false, console),
         }
     }
 }

@@ -1,14 +1,16 @@
 //! The verbs of `ottla streams-groups`.
 
 use clap::{ArgGroup, Args, Parser, Subcommand};
+use ottla_client::groups::GroupType;
 
 use super::{
     Connection, DeleteOptions, GroupName, GroupNames, ResetFormats, check_reset, note_preview,
     require_mode,
 };
 use crate::groups::group_options::{ListOptions, View};
+use crate::groups::groups_delete_offsets::{self, OffsetDeletionOptions};
 use crate::groups::groups_reset::{Allowed, RelativeOptions, Reset, ResetOptions};
-use crate::groups::streams_groups::{self, InternalTopics};
+use crate::groups::streams_groups::{self, internal_topics};
 use crate::{Console, Failure, Given, Syntax, Tool};
 
 /// List streams groups, show their tasks and lag, reset their offsets, or delete them.
@@ -60,6 +62,8 @@ In a pipe, it prints only the names, unless you add --state.")]
         group: GroupName,
         #[command(flatten)]
         topics: InputTopics,
+        #[command(flatten)]
+        options: OffsetDeletionOptions,
     },
     /// Delete the group of an application that is stopped.
     #[command(after_help = "Examples:
@@ -98,10 +102,10 @@ struct ResetOffsets {
     #[command(flatten)]
     formats: ResetFormats,
     /// Then delete this internal topic; may be repeated.
-    #[arg(long, value_name = "TOPIC", conflicts_with = "dry_run")]
+    #[arg(long, value_name = "TOPIC")]
     delete_internal_topic: Vec<String>,
     /// Then delete all repartition and changelog topics.
-    #[arg(long, conflicts_with_all = ["dry_run", "delete_internal_topic"])]
+    #[arg(long, conflicts_with = "delete_internal_topic")]
     delete_all_internal_topics: bool,
 }
 
@@ -118,41 +122,29 @@ impl Tool for StreamsGroups {
             Verb::ResetOffsets(verb) => {
                 let reset = Reset {
                     groups: &verb.groups.selection(),
+                    kind: GroupType::Streams,
                     topics: &verb.topics.input_topic,
                     all_topics: verb.topics.all_input_topics,
                     options: &verb.options,
                     relative: &verb.relative,
                     allowed: verb.allowed,
+                    internal_topics: internal_topics(
+                        verb.delete_all_internal_topics,
+                        &verb.delete_internal_topic,
+                    ),
                     as_json: verb.formats.json,
                 };
                 check_reset(&reset, "--input-topic TOPIC or --all-input-topics")?;
                 require_mode(&reset)?;
-                let deleted = InternalTopics {
-                    all: verb.delete_all_internal_topics,
-                    named: &verb.delete_internal_topic,
-                };
-                streams_groups::reset_offsets(client, reset, deleted, console)?;
+                reset.run(client, console)?;
                 note_preview(&reset, console)
             }
-            Verb::DeleteOffsets { group, topics } => {
-                let InputTopics { input_topic, all_input_topics } = topics;
-                streams_groups::delete_offsets(
-                    client,
-                    &group.name,
-                    input_topic,
-                    *all_input_topics,
-                    console,
-                )
+            Verb::DeleteOffsets { group, topics, options } => {
+                let group = (group.name(), GroupType::Streams);
+                groups_delete_offsets::delete(client, group, &topics.input_topic, *options, console)
             }
             Verb::Delete { options, delete_all_internal_topics } => {
-                let (groups, if_exists) = (&options.selection(client)?, options.if_exists);
-                streams_groups::delete(
-                    client,
-                    groups,
-                    if_exists,
-                    *delete_all_internal_topics,
-                    console,
-                )
+                options.run(client, GroupType::Streams, *delete_all_internal_topics, console)
             }
         }
     }
