@@ -1,6 +1,7 @@
 //! The data of the page, from a whole broker.
 
 mod previews;
+mod rights;
 mod schemas;
 pub mod secured;
 
