@@ -3,8 +3,8 @@
 The recipes are read from the manual, so its own commands are run."""
 
 import argparse
-import contextlib
 import base64
+import contextlib
 import json
 import re
 import shlex
