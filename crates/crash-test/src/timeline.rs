@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 /// This many events before the fault are kept.
 const MAX_BEFORE: usize = 500;
-/// Events beyond this number are dropped.
+/// Beyond this number, the events that are farthest from any note are dropped.
 const MAX_EVENTS: usize = 5000;
 
 /// An activity is a kind of request.
@@ -25,7 +25,7 @@ pub enum Activity {
 pub enum Lane {
     /// The crash test has done something to the service, or has seen it exit.
     Note,
-    /// It has fed records.
+    /// It has fed records or sent a request.
     Input,
     /// The instance with this index has sent a request.
     Instance(usize, Activity),
@@ -53,7 +53,7 @@ pub struct Event {
 pub struct Timeline {
     /// The events, in the order in which they were noticed.
     pub events: VecDeque<Event>,
-    /// True if earlier or later events have been dropped.
+    /// True if events have been dropped.
     pub is_cut: bool,
     /// True once the fault has begun.
     pub has_begun: bool,
@@ -69,13 +69,49 @@ impl Event {
 impl Timeline {
     /// Adds an event, within the limits.
     pub fn add(&mut self, event: Event) {
-        let is_full = self.events.len() >= if self.has_begun { MAX_EVENTS } else { MAX_BEFORE };
-        self.is_cut |= is_full;
-        if is_full && !self.has_begun {
+        self.events.push_back(event);
+        if !self.has_begun && self.events.len() > MAX_BEFORE {
             self.events.pop_front();
+            self.is_cut = true;
+        } else if self.events.len() > MAX_EVENTS {
+            self.thin_out();
+            self.is_cut = true;
         }
-        if !is_full || !self.has_begun {
-            self.events.push_back(event);
+    }
+
+    /// Drops the middle of the longest stretch without a note, because the notes mark the faults.
+    fn thin_out(&mut self) {
+        let notes =
+            self.events.iter().enumerate().filter(|it| it.1.lane == Lane::Note).map(|it| it.0);
+        let bounds = Vec::from_iter([0].into_iter().chain(notes).chain([self.events.len()]));
+        let longest = bounds
+            .array_windows()
+            .map(|[start, end]| *start..*end)
+            .max_by_key(ExactSizeIterator::len);
+        // A crash loop has hardly anything but notes.
+        let stretch =
+            longest.filter(|it| it.len() > MAX_BEFORE / 10).unwrap_or(0..self.events.len());
+        let kept = stretch.len() / 4;
+        self.events.drain(stretch.start + kept..stretch.end - kept);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_run_keeps_the_events_around_each_note_and_at_its_end() {
+        let mut timeline = Timeline { has_begun: true, ..Timeline::default() };
+        for time in 0..60_000 {
+            let lane = if time % 20_000 == 10_000 { Lane::Note } else { Lane::Input };
+            timeline.add(Event::at(time, lane, String::new()));
+        }
+        assert!(timeline.is_cut && timeline.events.len() <= MAX_EVENTS);
+        for near in [10_000, 30_000, 50_000, 59_900] {
+            let kept =
+                timeline.events.iter().filter(|it| (near - 100..near + 100).contains(&it.time_ms));
+            assert_eq!(kept.count(), 200);
         }
     }
 }

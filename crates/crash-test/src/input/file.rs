@@ -5,6 +5,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use ottla_client::producer::NewRecord;
+use ottla_formats::placement::MAX_PARTITIONS;
 use ottla_formats::reader::{
     CSV_EXPORT, FirstValue, InputFormat, Item, JsonRecord, Layout, MAX_DETECTED_BYTES, Place,
     ReadError, Reader, is_empty_line,
@@ -14,9 +15,6 @@ use ottla_operations::write;
 
 use super::{MAX_BYTES, MAX_RECORDS, too_large};
 use crate::Error;
-
-/// A file can name this many partitions.
-const MAX_PARTITIONS: i32 = 1000;
 
 /// An entry is one record as its file has it.
 pub enum Entry {
