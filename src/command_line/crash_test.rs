@@ -32,7 +32,7 @@ if it cannot be judged.";
 /// These are the arguments of `ottla crash-test`.
 #[derive(Debug, Args)]
 #[command(
-    override_usage = "ottla crash-test --input <TOPIC=FILE> [OPTIONS] -- <COMMAND>...",
+    override_usage = "ottla crash-test --input <TOPIC=FILE> [OPTIONS] -- <COMMAND>...\n       ottla crash-test --send <COMMAND> [OPTIONS] -- <COMMAND>...",
     after_help = AFTER_HELP
 )]
 pub struct Arguments {

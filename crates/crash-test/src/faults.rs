@@ -101,6 +101,20 @@ pub enum Action {
 }
 
 impl Action {
+    /// Returns true if it needs no input topic and no group.
+    pub fn applies_to_producers(self) -> bool {
+        matches!(
+            self,
+            Self::Check(Check::Acks)
+                | Self::Kill(Moment::DuringWrite)
+                | Self::Stop
+                | Self::FailWrite(_)
+                | Self::FailAllWrites(_)
+                | Self::BrokerAway
+                | Self::DatabaseAway
+        )
+    }
+
     /// Returns true if a second instance runs.
     pub fn needs_two(self) -> bool {
         matches!(self, Self::Scale | Self::Zombie | Self::RunTwo)

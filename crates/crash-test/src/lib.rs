@@ -3,6 +3,7 @@
 //! ```text
 //! session ─▶ run (twice without faults, then for each row of `faults`) ─▶ judge, checks ─▶ report
 //!             ├─▶ control: feeds the input, and places fault rules over HTTP
+//!             ├─▶ sender: runs `--send`, which is the input of a producer
 //!             ├─▶ watch: follows the service's requests, commits and records, and fills the timeline
 //!             └─▶ processes: the user's shell commands, and each instance of the service below its keeper
 //! ```
@@ -22,6 +23,7 @@ mod processes;
 mod profile;
 mod report;
 mod run;
+mod secrets;
 mod session;
 mod timeline;
 mod watch;

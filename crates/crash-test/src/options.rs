@@ -8,9 +8,10 @@ use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
 use ottla_formats::units;
 
-use crate::Error;
 use crate::faults::{Action, Check, FAULTS, Fault};
 use crate::judge::Mode;
+use crate::run::PLACEHOLDER;
+use crate::{Error, secrets};
 
 /// A signal to these programs does not reach the containers that they have started.
 const CONTAINER_TOOLS: [&str; 6] =
@@ -21,11 +22,17 @@ const CONTAINER_TOOLS: [&str; 6] =
 #[group(skip)]
 pub struct Options {
     /// Feed the records in this file to this topic; may be repeated. The lines are values, or records as in a seed.
-    #[arg(long = "input", value_name = "TOPIC=FILE", required_unless_present = "keeper", value_parser = topic_and_file)]
+    #[arg(long = "input", value_name = "TOPIC=FILE", required_unless_present_any = ["keeper", "send"], value_parser = topic_and_file)]
     pub(crate) inputs: Vec<(String, PathBuf)>,
-    /// Also compare the lines that this shell command prints, such as a database query.
+    /// Test a producer: run this shell command for each request, with a new number in place of {id}. Exit code 0 means success.
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["inputs", "ordered", "idempotent", "compare"], value_parser = request)]
+    pub(crate) send: Option<String>,
+    /// Also compare the lines that this shell command prints, such as a database query; may be repeated.
     #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
-    pub(crate) results: Option<String>,
+    pub(crate) results: Vec<String>,
+    /// Take the lines that this shell command prints for dead letters, if the service keeps them in its database.
+    #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) parked: Option<String>,
     /// Run this shell command before each run, to empty the service's database.
     #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) before_each: Option<String>,
@@ -68,7 +75,7 @@ pub struct Options {
     /// Wait this long for late results before calling them lost. By default, the runs without faults decide.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) settle: Option<Duration>,
-    /// Give the service this long to start reading.
+    /// Give the service this long to start reading, or to serve its first request.
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "2m")]
     pub(crate) start_timeout: Duration,
     /// Kill the service with this shell command, if a signal cannot reach it.
@@ -99,6 +106,11 @@ fn topic_and_file(text: &str) -> Result<(String, PathBuf), &'static str> {
         }
         _ => Err("expected a topic and a file, such as orders=orders.jsonl"),
     }
+}
+
+fn request(text: &str) -> Result<String, &'static str> {
+    let advice = "expected {id} in the command, as in 'curl -sf -d ref={id} localhost:8080/orders'";
+    text.contains(PLACEHOLDER).then(|| text.to_owned()).ok_or(advice)
 }
 
 fn variable_name(text: &str) -> Result<String, &'static str> {
@@ -153,6 +165,9 @@ impl Options {
     /// Returns what the other options lack for a fault.
     fn unmet_need(&self, fault: &Fault) -> Option<&'static str> {
         match fault.action {
+            action if self.send.is_some() && !action.applies_to_producers() => {
+                Some("a consumer, and thus --input instead of --send")
+            }
             Action::DatabaseAway if self.database_down.is_none() => {
                 Some("--database-down and --database-up")
             }
@@ -184,13 +199,19 @@ impl Options {
         let skipped =
             FAULTS.iter().filter(|it| self.is_skipped(it) && self.unmet_need(it).is_none());
         let skipped = Vec::from_iter(skipped.map(|it| it.id));
+        let is_consumer = self.send.is_none();
         let gaps = [
             Some("calls to other systems".to_owned()),
-            (self.results.is_some() && self.database_down.is_none())
+            (!is_consumer && self.results.is_empty())
+                .then(|| "rows in a database (--results)".to_owned()),
+            (!is_consumer).then(|| "concurrent requests".to_owned()),
+            (!self.results.is_empty() && self.database_down.is_none())
                 .then(|| "a database outage (--database-down)".to_owned()),
-            self.why_one_instance().map(|reason| format!("two instances ({reason})")),
-            (!self.ordered).then(|| "order (--ordered)".to_owned()),
-            (!self.idempotent).then(|| "repeated input (--idempotent)".to_owned()),
+            self.why_one_instance()
+                .filter(|_| is_consumer)
+                .map(|reason| format!("two instances ({reason})")),
+            (is_consumer && !self.ordered).then(|| "order (--ordered)".to_owned()),
+            (is_consumer && !self.idempotent).then(|| "repeated input (--idempotent)".to_owned()),
             (!skipped.is_empty()).then(|| match self.only.is_empty() {
                 true => format!("skipped faults ({})", skipped.join(", ")),
                 false => "the faults that --only leaves out".to_owned(),
@@ -217,7 +238,13 @@ pub fn repeating(arguments: &[String], fault: &str) -> String {
             _ => words.push(word),
         }
     }
-    Vec::from_iter(words.into_iter().map(quoted)).join(" ")
+    let shown = |(index, word): (usize, &&str)| match word.split_once(':') {
+        Some((user, _)) if words[index.saturating_sub(1)] == "--sasl-ssl" => {
+            quoted(&format!("{user}:[hidden]"))
+        }
+        _ => quoted(&secrets::hidden(word)),
+    };
+    Vec::from_iter(words.iter().enumerate().map(shown)).join(" ")
 }
 
 /// Returns a word as a user would type it in a shell.

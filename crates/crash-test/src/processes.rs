@@ -93,6 +93,72 @@ impl Drop for Group {
     }
 }
 
+/// A shell is the running command of an option. Dropping it before its end kills it.
+pub struct Shell {
+    option: String,
+    group: Group,
+    stdout: File,
+    stderr: File,
+    start: Duration,
+    status: Option<ExitStatus>,
+}
+
+impl Shell {
+    /// Returns the time since its start.
+    pub fn age(&self, timer: &Timer) -> Duration {
+        timer.since(self.start)
+    }
+
+    /// Returns true if it has ended because the shell cannot run a program.
+    pub fn is_unknown_command(&self) -> bool {
+        matches!(self.status.and_then(|it| it.code()), Some(126 | 127))
+    }
+
+    /// Returns its output once it has ended, or else a sentence that says how it has failed.
+    pub fn poll(&mut self, timer: &Timer) -> Result<Option<Result<String, String>>, Error> {
+        let (option, status) = (&self.option, self.group.status()?);
+        if self.stdout.metadata()?.len() + self.stderr.metadata()?.len() > MAX_OUTPUT_BYTES {
+            return Err(Error::Unjudged(format!(
+                "{option} has printed more than {} MiB.",
+                MAX_OUTPUT_BYTES >> 20
+            )));
+        }
+        let Some(status) = status else {
+            if self.age(timer) > COMMAND_TIMEOUT {
+                return Err(Error::Unjudged(format!(
+                    "{option} has not ended within {} s.",
+                    COMMAND_TIMEOUT.as_secs()
+                )));
+            } else if self
+                .group
+                .0
+                .as_ref()
+                .is_some_and(|it| children::is_paused(it.id()).unwrap_or(false))
+            {
+                return Err(Error::Unjudged(format!(
+                    "{option} waits for input from the terminal. If it asks for a password, put that into a file or an environment variable."
+                )));
+            }
+            return Ok(None);
+        };
+        // What it has left running, such as a database, is the user's.
+        (self.group.0, self.status) = (None, Some(status));
+        if !status.success() {
+            let lines = [last_lines(&self.stdout)?, last_lines(&self.stderr)?].concat();
+            let last =
+                lines[lines.len().saturating_sub(3)..].iter().map(|it| format!("\n    {it}"));
+            return Ok(Some(Err(format!(
+                "{option} has failed ({status}).{}",
+                String::from_iter(last)
+            ))));
+        }
+        let mut bytes = Vec::new();
+        self.stdout.rewind()?;
+        self.stdout.read_to_end(&mut bytes)?;
+        Ok(Some(Ok(String::from_utf8_lossy(&bytes).into_owned())))
+    }
+}
+
 /// A launcher starts the processes of one run, with the variables that lead to its broker.
 pub struct Launcher {
     directory: PathBuf,
@@ -220,50 +286,33 @@ impl Launcher {
         timer: &Timer,
         grace: Duration,
     ) -> Result<Result<String, String>, Error> {
-        let mut interrupted = None;
-        // A server that the command starts would keep a pipe open.
-        let (mut stdout, stderr) = (tempfile::tempfile()?, tempfile::tempfile()?);
-        let mut command = Command::new("sh");
-        command.args(["-c", text]).envs(self.variables(0));
-        let (mut group, start) = (Group::start(&mut command, &stdout, &stderr)?, timer.now());
-        let status = loop {
-            let status = group.status()?;
-            if stdout.metadata()?.len() + stderr.metadata()?.len() > MAX_OUTPUT_BYTES {
-                return Err(Error::Unjudged(format!(
-                    "{option} has printed more than {} MiB.",
-                    MAX_OUTPUT_BYTES >> 20
-                )));
-            } else if let Some(status) = status {
-                break status;
-            } else if timer.since(start) > COMMAND_TIMEOUT {
-                return Err(Error::Unjudged(format!(
-                    "{option} has not ended within {} s.",
-                    COMMAND_TIMEOUT.as_secs()
-                )));
-            }
-            if group.0.as_ref().is_some_and(|it| children::is_paused(it.id()).unwrap_or(false)) {
-                return Err(Error::Unjudged(format!(
-                    "{option} waits for input from the terminal. If it asks for a password, put that into a file or an environment variable."
-                )));
-            }
-            if let Err(error) = timer.pause(POLL_INTERVAL)
+        let (mut shell, mut interrupted) = (self.start_shell(option, text, timer)?, None);
+        loop {
+            if let Some(output) = shell.poll(timer)? {
+                return Ok(output);
+            } else if let Err(error) = timer.pause(POLL_INTERVAL)
                 && timer.since(*interrupted.get_or_insert_with(|| timer.now())) >= grace
             {
                 return Err(error);
             }
-        };
-        // What it has left running, such as a database, is the user's.
-        group.0 = None;
-        if !status.success() {
-            let lines = [last_lines(&stdout)?, last_lines(&stderr)?].concat();
-            let last =
-                lines[lines.len().saturating_sub(3)..].iter().map(|it| format!("\n    {it}"));
-            return Ok(Err(format!("{option} has failed ({status}).{}", String::from_iter(last))));
         }
-        let mut bytes = Vec::new();
-        stdout.rewind()?;
-        stdout.read_to_end(&mut bytes)?;
-        Ok(Ok(String::from_utf8_lossy(&bytes).into_owned()))
+    }
+
+    /// Starts the shell command of an option.
+    pub fn start_shell(&self, option: &str, text: &str, timer: &Timer) -> io::Result<Shell> {
+        // A server that the command starts would keep a pipe open.
+        let (stdout, stderr) = (tempfile::tempfile()?, tempfile::tempfile()?);
+        let mut command = Command::new("sh");
+        command.args(["-c", text]).envs(self.variables(0));
+        let group = Group::start(&mut command, &stdout, &stderr)?;
+        Ok(Shell {
+            option: option.to_owned(),
+            group,
+            stdout,
+            stderr,
+            start: timer.now(),
+            status: None,
+        })
     }
 }
 

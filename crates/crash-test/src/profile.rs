@@ -12,6 +12,10 @@ pub const LONGEST_BACKOFF: Duration = Duration::from_secs(60);
 const COMMIT_TIMER: Duration = Duration::from_millis(800);
 /// The results must be still for at least this long before any is called lost.
 const MIN_SETTLE: Duration = Duration::from_secs(4);
+/// A poller may leave an event alone until the lease of a killed process has expired, often after 30 seconds.
+const LEASE_SETTLE: Duration = Duration::from_secs(35);
+/// A producer that does not wait for its writes has answered a request within this time.
+const RESPONSE_WINDOW: Duration = Duration::from_secs(1);
 /// Clients back off for up to 10 seconds, and may then have to join their group again.
 const MIN_PATIENCE: Duration = Duration::from_secs(15);
 
@@ -20,6 +24,8 @@ const MIN_PATIENCE: Duration = Duration::from_secs(15);
 pub struct Profile {
     /// False until the first run has ended.
     pub is_learned: bool,
+    /// True if its input is the requests of `--send`.
+    pub is_producer: bool,
     /// The groups that it joins.
     pub member_of: SortedSet<String>,
     /// The groups for which it commits offsets, each with a topic.
@@ -64,6 +70,14 @@ impl Profile {
         self.chosen_settle.unwrap_or(MIN_SETTLE + 2 * self.lateness)
     }
 
+    /// Returns how long the results must be still after a fault before one is called lost.
+    pub fn settle_after_fault(&self) -> Duration {
+        match self.chosen_settle {
+            None if self.is_producer => self.settle().max(LEASE_SETTLE),
+            _ => self.settle(),
+        }
+    }
+
     /// Returns how long the service may make no progress before it counts as stuck.
     pub fn patience(&self) -> Duration {
         MIN_PATIENCE + self.settle() + 2 * (self.commit_delay + self.startup)
@@ -71,15 +85,17 @@ impl Profile {
 
     /// Returns how long a fault lasts, so that a service that commits too early has done so.
     pub fn commit_window(&self) -> Duration {
-        if self.committed.is_empty() {
+        if self.is_producer {
+            return RESPONSE_WINDOW;
+        } else if self.committed.is_empty() {
             return Duration::ZERO;
         }
         (self.commit_delay * 5 / 4 + Duration::from_millis(500)).min(LONGEST_SILENCE)
     }
 
-    /// Returns true if a duplicate in a topic is a failure.
+    /// Returns true if a duplicate in a topic is a failure. No transaction covers both a table and a topic.
     pub fn is_exactly_once(&self) -> bool {
-        self.promises_exactly_once || self.has_transactions
+        self.promises_exactly_once || self.has_transactions && !self.is_producer
     }
 
     /// Returns true if its commits look like those of auto commit.

@@ -19,7 +19,7 @@ use crate::options::is_in;
 use crate::processes::Timer;
 use crate::profile::Profile;
 use crate::report::{self, Finding, KeptRun, Obstacle, Report, counted};
-use crate::run::{LinesGuard, Run, Setting, cannot_run_twice};
+use crate::run::{LinesGuard, Numbers, Run, Setting, cannot_run_twice};
 use crate::timeline::Timeline;
 use crate::{Error, Host, Options, checks, keeper};
 
@@ -37,6 +37,7 @@ struct Session<'s> {
     /// This is the number of partitions that the files name for each topic.
     partitions: SortedMap<&'s str, i32>,
     input: Input,
+    numbers: Numbers,
     profile: Profile,
     guard: LinesGuard,
     /// These are the last lines of the latest run's service.
@@ -99,7 +100,9 @@ pub fn run(
         partitions: named_partitions(&files),
         files,
         input: Input::default(),
+        numbers: Numbers::new(),
         profile: Profile {
+            is_producer: options.send.is_some(),
             chosen_settle: options.settle,
             promises_exactly_once: options.exactly_once,
             ..Profile::default()
@@ -161,7 +164,10 @@ impl Session<'_> {
             learned => learned?,
         };
         let topics = listed(self.input.topics().into_iter().map(str::to_owned).collect());
-        let input = format!("{} in {topics}", counted(self.input.len(), "record"));
+        let input = match self.profile.is_producer {
+            true => "each request".to_owned(),
+            false => format!("{} in {topics}", counted(self.input.len(), "record")),
+        };
         self.report.introduction = report::introduction(&input, &expectation, &self.profile);
         if self.options.kill.is_some() && !self.profile.member_of.is_empty() {
             self.report.introduction +=
@@ -226,8 +232,8 @@ impl Session<'_> {
         let items = self.input.all().iter().map(|it| it.item()).collect();
         let mut context = Context::new(items, self.input.partitions().count() == 1, today());
         (context.mode, context.ignored) = (self.options.compare, self.options.ignore.clone());
-        (context.partitions, context.query) =
-            (self.input.partition_numbers(), self.options.results.clone().unwrap_or_default());
+        (context.partitions, context.queries) =
+            (self.input.partition_numbers(), self.options.results.clone());
         let (progress, start) =
             (|| "Running the service without faults (2 of 2)".to_owned(), self.timer.now());
         let expectation = self.in_run(BASELINES[1], &progress, &mut |run, guard| {
@@ -389,6 +395,7 @@ impl Session<'_> {
         let setting = Setting {
             options: self.options,
             input: &self.input,
+            numbers: &self.numbers,
             timer: &self.timer,
             on_tick: &on_tick,
         };

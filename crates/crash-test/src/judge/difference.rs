@@ -3,7 +3,7 @@
 use ottla_types::{SortedMap, SortedSet};
 
 use super::item::{Fields, Item, name_of};
-use super::{Expectation, Expected, Mode, Results, Source, compared_items};
+use super::{Expectation, Expected, Incomplete, Mode, Results, Source, compared_items};
 
 /// The rules say what a run may have besides the expected results.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,10 +27,12 @@ pub struct Difference {
     pub allowed_duplicates: Vec<(Source, Item)>,
     /// A result that came too early, for each key that is out of order.
     pub out_of_order: Vec<(Source, Item)>,
-    /// The number of records in dead letter topics.
+    /// The number of records in dead letter topics, and of lines that `--parked` prints.
     pub dead_letters: usize,
     /// The number of absent results for which a dead letter accounts.
     pub parked: usize,
+    /// The requests of a producer that lack results.
+    pub incomplete: Vec<Incomplete>,
 }
 
 impl Difference {
@@ -40,20 +42,31 @@ impl Difference {
     }
 
     /// Adds the difference of another run. A result that both have counts once.
-    pub fn add(&mut self, other: Self) {
-        for (own, mut others) in [
-            (&mut self.missing, other.missing),
-            (&mut self.unexpected, other.unexpected),
-            (&mut self.forbidden_duplicates, other.forbidden_duplicates),
-            (&mut self.allowed_duplicates, other.allowed_duplicates),
-            (&mut self.out_of_order, other.out_of_order),
-        ] {
+    pub fn add(&mut self, mut other: Self) {
+        for (own, others) in self.lists().into_iter().zip(other.lists()) {
             let known = SortedSet::from_iter(own.iter().cloned());
             others.retain(|it| !known.contains(it));
-            own.extend(others);
+        }
+        self.append(other);
+    }
+
+    pub(super) fn append(&mut self, mut other: Self) {
+        for (own, others) in self.lists().into_iter().zip(other.lists()) {
+            own.append(others);
         }
         self.dead_letters += other.dead_letters;
         self.parked += other.parked;
+        self.incomplete.extend(other.incomplete);
+    }
+
+    pub(super) fn lists(&mut self) -> [&mut Vec<(Source, Item)>; 5] {
+        [
+            &mut self.missing,
+            &mut self.unexpected,
+            &mut self.forbidden_duplicates,
+            &mut self.allowed_duplicates,
+            &mut self.out_of_order,
+        ]
     }
 }
 
@@ -78,9 +91,9 @@ impl Expectation {
         let others = results.iter().filter(|(source, _)| !self.sources.contains_key(*source));
         let mut dead_letters = Vec::from_iter(others.flat_map(|(_, items)| items.iter().cloned()));
         // The input can have records that are parked in every run, so such a topic can be expected too.
-        let is_parked = |(source, _): &mut (Source, Item)| {
-            self.sources.len() > 1
-                && matches!(source, Source::Topic(it) if looks_like_dead_letters(it))
+        let is_parked = |(source, _): &mut (Source, Item)| match source {
+            Source::Topic(topic) => self.sources.len() > 1 && looks_like_dead_letters(topic),
+            source => *source == Source::Parked,
         };
         dead_letters.extend(difference.unexpected.extract_if(.., is_parked).map(|(_, item)| item));
         difference.dead_letters = dead_letters.len();
@@ -199,7 +212,13 @@ impl Expectation {
 }
 
 impl Expected {
-    fn compare(&self, source: &Source, found: &[Item], rules: Rules, difference: &mut Difference) {
+    pub(super) fn compare(
+        &self,
+        source: &Source,
+        found: &[Item],
+        rules: Rules,
+        difference: &mut Difference,
+    ) {
         let identities = Vec::from_iter(self.items.iter().map(|it| self.identity(&it.fields())));
         let mut open = SortedMap::<u64, usize>::new();
         for identity in &identities {
@@ -208,7 +227,7 @@ impl Expected {
         for item in compared_items(self.mode, found) {
             match open.get_mut(&self.identity(&item.fields())) {
                 Some(count @ 1..) => *count -= 1,
-                Some(_) if rules.is_exactly_once || *source == Source::Lines => {
+                Some(_) if rules.is_exactly_once || source.is_lines() => {
                     difference.forbidden_duplicates.push((source.clone(), item.clone()));
                 }
                 Some(_) => difference.allowed_duplicates.push((source.clone(), item.clone())),

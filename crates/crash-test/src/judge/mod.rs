@@ -2,10 +2,12 @@
 //!
 //! `item.rs` splits a result into fields, `stable_fields.rs` chooses the fields that are compared, this file
 //! turns two runs into an [`Expectation`], `difference.rs` compares, and `order.rs` looks at the order of each key.
+//! `requests.rs` applies all that to each request of a producer.
 
 mod difference;
 pub mod item;
 mod order;
+mod requests;
 mod stable_fields;
 #[cfg(test)]
 mod tests;
@@ -19,6 +21,8 @@ use ottla_types::{SortedMap, SortedSet};
 pub use self::difference::{Difference, Rules, looks_like_dead_letters};
 use self::item::{Fields, Item, name_of};
 use self::order::Order;
+use self::requests::Model;
+pub use self::requests::{BLOCK, Incomplete, Request};
 use self::stable_fields::{Selection, hash_of, is_serial, last_name};
 
 /// A smaller number that differs between runs is taken for a count or a sum, and a larger one for a time or an id.
@@ -29,15 +33,26 @@ const SMALL_NUMBER: f64 = 1e9;
 pub enum Source {
     /// A topic that the service writes.
     Topic(String),
-    /// The output of `--results`.
-    Lines,
+    /// The output of the `--results` with this index.
+    Lines(usize),
+    /// The output of `--parked`.
+    Parked,
+}
+
+impl Source {
+    /// Returns true for the output of `--results`.
+    pub fn is_lines(&self) -> bool {
+        matches!(self, Self::Lines(_))
+    }
 }
 
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Topic(name) => f.write_str(name),
-            Self::Lines => f.write_str("--results"),
+            Self::Lines(0) => f.write_str("--results"),
+            Self::Lines(index) => write!(f, "--results #{}", index + 1),
+            Self::Parked => f.write_str("--parked"),
         }
     }
 }
@@ -63,8 +78,8 @@ pub struct Context {
     pub ignored: Vec<String>,
     /// For each record of the input, a number that is equal for those of one partition.
     pub partitions: Vec<usize>,
-    /// The command of `--results`, whose query can name the columns.
-    pub query: String,
+    /// The commands of `--results`, whose queries can name the columns.
+    pub queries: Vec<String>,
     input: Vec<Item>,
     input_names: SortedSet<String>,
     has_one_partition: bool,
@@ -84,6 +99,16 @@ impl Context {
 
     fn ignores(&self, path: &str) -> bool {
         self.ignored.iter().any(|ignored| is_inside(path, ignored))
+    }
+
+    /// Refuses a name in `--ignore` that no result has.
+    fn check_ignored(&self, runs: [&Results; 2]) -> Result<(), String> {
+        let all = runs.into_iter().flat_map(Results::values).flatten();
+        let paths = SortedSet::from_iter(all.flat_map(|item| item.fields().into_keys()));
+        let is_unknown = |name: &&String| !paths.iter().any(|path| is_inside(path, name));
+        let Some(name) = self.ignored.iter().find(is_unknown) else { return Ok(()) };
+        let names = SortedSet::from_iter(paths.iter().map(|path| name_of(path)));
+        Err(format!("No result has the field {name:?} of --ignore. They have {}.", listed(names)))
     }
 
     /// The current date or minute can be the same in both runs, and change in a later one.
@@ -112,9 +137,10 @@ pub struct Expected {
 /// An expectation is what a service produces without faults.
 #[derive(Clone, Debug)]
 pub struct Expectation {
-    /// The results in each source.
+    /// The results in each source. For a producer, they are those of one request.
     pub sources: SortedMap<Source, Expected>,
     input: Vec<Item>,
+    model: Option<Model>,
 }
 
 impl Expectation {
@@ -131,17 +157,8 @@ impl Expectation {
             }
             sources.insert(source.clone(), expected);
         }
-        let all = runs.into_iter().flat_map(Results::values).flatten();
-        let paths = SortedSet::from_iter(all.flat_map(|item| item.fields().into_keys()));
-        let is_unknown = |name: &&String| !paths.iter().any(|path| is_inside(path, name));
-        if let Some(name) = context.ignored.iter().find(is_unknown) {
-            let names = SortedSet::from_iter(paths.iter().map(|path| name_of(path)));
-            return Err(format!(
-                "No result has the field {name:?} of --ignore. They have {}.",
-                listed(names)
-            ));
-        }
-        Ok(Self { sources, input: context.input.clone() })
+        context.check_ignored(runs)?;
+        Ok(Self { sources, input: context.input.clone(), model: None })
     }
 
     /// Returns the names of the fields that are not compared although the user has not said so.
@@ -176,7 +193,7 @@ pub fn listed(names: SortedSet<String>) -> String {
 
 impl Expected {
     fn learn(source: &Source, runs: [&[Item]; 2], context: &Context) -> Result<Self, String> {
-        let chosen = if *source == Source::Lines { Some(Mode::All) } else { context.mode };
+        let chosen = if let Source::Topic(_) = source { context.mode } else { Some(Mode::All) };
         let with = |mode| Self::select(source, mode, runs, context);
         if let Some(mode) = chosen {
             return with(mode)?.checked(source);
@@ -238,7 +255,7 @@ impl Expected {
     ) -> Result<Self, String> {
         let disagree = || {
             let advice = match source {
-                Source::Lines => {
+                Source::Lines(_) | Source::Parked => {
                     "Check that --before-each resets everything, and that the query's result depends only on the input."
                 }
                 Source::Topic(_) => {
@@ -262,7 +279,11 @@ impl Expected {
         }
         let split =
             [&first, &second].map(|items| Vec::from_iter(items.iter().map(|it| it.fields())));
-        let fields = stable_fields::select([&split[0], &split[1]], context);
+        let query = match source {
+            Source::Lines(index) => context.queries.get(*index).map_or("", String::as_str),
+            _ => "",
+        };
+        let fields = stable_fields::select([&split[0], &split[1]], query, context);
         Ok(Self {
             mode,
             items: first.into_iter().cloned().collect(),

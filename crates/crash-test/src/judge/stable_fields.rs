@@ -49,15 +49,16 @@ pub fn hash_of(value: &dyn Fn(&mut DefaultHasher)) -> u64 {
     hasher.finish()
 }
 
-/// Returns the largest set of fields that agree together. Both runs have the same number of results.
-pub fn select(runs: [&[Fields]; 2], context: &Context) -> Selection {
+/// Returns the largest set of fields that agree together. Both runs have the same number of results. `query` is
+/// the command that has printed them, if one has.
+pub fn select(runs: [&[Fields]; 2], query: &str, context: &Context) -> Selection {
     debug_assert_eq!(runs[0].len(), runs[1].len());
     let mut counts = SortedMap::<&str, usize>::new();
     for path in runs.into_iter().flatten().flat_map(Fields::keys) {
         *counts.entry(path).or_default() += 1;
     }
     let mut paths = Vec::from_iter(counts.keys().copied().filter(|it| !context.ignores(it)));
-    let counters = paths.extract_if(.., |path| counts_attempts(path, runs, context));
+    let counters = paths.extract_if(.., |path| counts_attempts(path, runs, query, context));
     let counters = Vec::from_iter(counters.map(str::to_owned));
     paths.order_by_key(|path| Reverse(counts[path]));
     let has_today =
@@ -102,14 +103,14 @@ pub fn select(runs: [&[Fields]; 2], context: &Context) -> Selection {
 
 /// Returns true if a field's name says that it counts attempts, and it has one value without faults. Any other
 /// constant can reveal that something is counted twice.
-fn counts_attempts(path: &str, runs: [&[Fields]; 2], context: &Context) -> bool {
+fn counts_attempts(path: &str, runs: [&[Fields]; 2], query: &str, context: &Context) -> bool {
     let is_number = |text: &&String| text.parse::<u32>().is_ok();
     let column = path.strip_prefix("value#").and_then(|it| it.parse::<usize>().ok());
     let header =
         runs[0].first().and_then(|it| it.get(path)).filter(|it| column.is_some() && !is_number(it));
     let name = match (header, column) {
         (Some(header), _) => header.clone(),
-        (None, Some(column)) => selected(&context.query, column).unwrap_or_default(),
+        (None, Some(column)) => selected(query, column).unwrap_or_default(),
         (None, None) => last_name(path),
     };
     // The words of `retry_count`, `retryCount` and `RETRY_COUNT` are the same.

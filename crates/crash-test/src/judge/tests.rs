@@ -27,7 +27,7 @@ fn topic(name: &str, items: Vec<Item>) -> Results {
 }
 
 fn lines(text: &str) -> Results {
-    Results::from([(Source::Lines, Item::of_output(text))])
+    Results::from([(Source::Lines(0), Item::of_output(text))])
 }
 
 fn shuffled(mut ids: Vec<u64>, dice: &Random) -> Vec<u64> {
@@ -379,7 +379,7 @@ fn a_constant_is_left_out_only_if_its_name_says_that_it_counts_attempts() {
             };
             lines(&(header.to_owned() + &String::from_iter((1..=12).map(line))))
         };
-        let context = Context { query: query.to_owned(), ..context(12) };
+        let context = Context { queries: vec![query.to_owned()], ..context(12) };
         let expectation = Expectation::learn([&run(0), &run(0)], &context).unwrap();
         let outcome = Outcome::of(&expectation.compare(&run(3), Rules::default()));
         assert_eq!(outcome == Outcome::Ok, is_left_out, "{header}{query}{row}");

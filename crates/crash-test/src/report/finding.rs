@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::counted;
 use crate::faults::Fault;
 use crate::judge::item::Item;
-use crate::judge::{Difference, Source};
+use crate::judge::{Difference, Incomplete, Source};
 use crate::timeline::Timeline;
 
 /// An outcome is the result of one fault.
@@ -155,7 +155,7 @@ impl Finding {
             Vec::from_iter(counts.iter().filter(|it| it.0 > 0).map(|it| counted(it.0, it.1)))
         };
         let results = |items: &[(Source, Item)]| {
-            let lines = items.iter().filter(|it| it.0 == Source::Lines).count();
+            let lines = items.iter().filter(|it| it.0.is_lines()).count();
             counts(&[(items.len() - lines, "record"), (lines, "line")]).join(" and ")
         };
         let keys = counted(difference.out_of_order.len(), "key");
@@ -173,6 +173,9 @@ impl Finding {
                 } else {
                     format!("ok, with {}", extras.join(" and "))
                 }
+            }
+            Outcome::Lost | Outcome::Wrong if let Some(first) = difference.incomplete.first() => {
+                headline(first)
             }
             Outcome::Lost => format!("LOST {}", results(&difference.missing)),
             Outcome::Wrong => format!("WRONG values in {}", results(&difference.unexpected)),
@@ -195,5 +198,22 @@ impl Finding {
             text += ", accepted";
         }
         text
+    }
+}
+
+/// Says what a request of a producer lacks.
+fn headline(Incomplete { request, has, lacks }: &Incomplete) -> String {
+    let words = |source: &Source| match source {
+        Source::Topic(topic) => ("EVENT", topic.clone()),
+        Source::Lines(0) => ("ROW", "the database".to_owned()),
+        Source::Lines(_) | Source::Parked => ("ROW", source.to_string()),
+    };
+    let request =
+        request.map_or_else(|| "a request".to_owned(), |it| format!("request {}", it.number));
+    match (has.as_ref().map(words), words(lacks)) {
+        (Some((kind, place)), (other, gap)) if kind != other => {
+            format!("{kind} WITHOUT {other}: {request} is in {place}, but not in {gap}")
+        }
+        (_, (kind, gap)) => format!("LOST {kind}: {request} is missing in {gap}"),
     }
 }

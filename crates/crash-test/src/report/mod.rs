@@ -34,7 +34,9 @@ pub fn row(name: &str, result: &str) -> String {
 pub fn introduction(input: &str, expectation: &Expectation, profile: &Profile) -> String {
     let results =
         expectation.sources.iter().map(|(source, expected)| match (source, expected.mode) {
-            (Source::Lines, _) => format!("{} of --results", counted(expected.items.len(), "line")),
+            (Source::Lines(_) | Source::Parked, _) => {
+                format!("{} of {source}", counted(expected.items.len(), "line"))
+            }
             (_, Mode::All) => format!("{} in {source}", counted(expected.items.len(), "record")),
             (_, Mode::Last) => {
                 format!("the last values of {} in {source}", counted(expected.items.len(), "key"))

@@ -265,7 +265,7 @@ mod tests {
             kept: vec![KeptRun { directory: "run".into(), timeline }],
             ..Finding::of(&FAULTS[5])
         };
-        finding.difference.missing.extend((0..500).map(|it| (Source::Lines, item(it))));
+        finding.difference.missing.extend((0..500).map(|it| (Source::Lines(0), item(it))));
         let report = Report {
             findings: vec![finding],
             introduction: markup.to_owned(),

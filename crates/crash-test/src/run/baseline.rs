@@ -10,7 +10,8 @@ use ottla_system::sys::clock::wall_now;
 use super::supervisor::FIRST;
 use super::{LinesGuard, Run};
 use crate::Error;
-use crate::judge::{Context, Expectation, Results, looks_like_dead_letters};
+use crate::input::WAVES;
+use crate::judge::{Context, Expectation, Request, Results, Source, looks_like_dead_letters};
 use crate::profile::LONGEST_SILENCE;
 
 /// The second run feeds this many records one at a time, and waits this long at most for each to be fetched.
@@ -22,12 +23,18 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 const SURVIVAL: (i64, Duration) = (200, Duration::from_millis(1200));
 
 impl Run<'_> {
-    /// Feeds all input at once, and returns the results.
-    pub fn first_baseline(&mut self, guard: &mut LinesGuard) -> Result<Results, Error> {
+    /// Feeds all input at once, and returns the results and a producer's requests.
+    pub fn first_baseline(
+        &mut self,
+        guard: &mut LinesGuard,
+    ) -> Result<(Results, Vec<Request>), Error> {
         self.supervisor.is_faultless = true;
         self.begin(guard, Duration::from_millis(500))?;
         let at_start = self.watch.records.clone();
-        self.feed(&self.setting.input.all())?;
+        match self.profile.is_producer {
+            true => self.feed_waves_before(WAVES)?,
+            false => self.feed(&self.setting.input.all())?,
+        }
         self.await_silence(&|_| false)?;
         // Each restart would add an event such as "started", which is no duplicate.
         let unrelated =
@@ -36,18 +43,21 @@ impl Run<'_> {
         if let Some(reason) = self.why_no_results() {
             return Err(Error::Unjudged(reason));
         }
-        guard.remember(&self.lines);
+        // Each request has a new number, so no earlier result can stand in for one of its own.
+        if !self.profile.is_producer {
+            guard.remember(&self.lines);
+        }
         self.learn();
         let results = self.results();
         self.check_kill()?;
-        Ok(results)
+        Ok((results, self.sender.requests.clone()))
     }
 
     /// Feeds the input one record at a time, and returns what both runs have in common.
     pub fn second_baseline(
         &mut self,
         guard: &mut LinesGuard,
-        first: &Results,
+        (first, requests): &(Results, Vec<Request>),
         context: &Context,
     ) -> Result<Expectation, Error> {
         self.supervisor.is_faultless = true;
@@ -69,6 +79,8 @@ impl Run<'_> {
         }
         if !rest.is_empty() {
             self.feed(rest)?;
+        } else if self.profile.is_producer {
+            self.feed_waves_before(WAVES)?;
         }
         let groups = |run: &Self| {
             Vec::from_iter(run.watch.member_of.iter().chain(&run.watch.committers).cloned())
@@ -85,8 +97,16 @@ impl Run<'_> {
         }
         let counts =
             |results: &Results| Vec::from_iter(results.iter().map(|it| (it.0.clone(), it.1.len())));
-        let learn = |run: &Self| Expectation::learn([first, &run.results()], context);
-        self.await_silence(&|run| counts(&run.results()) == counts(first) && learn(run).is_ok())?;
+        let learn = |run: &Self| match earlier.is_producer {
+            true => Expectation::learn_requests(
+                [(first, requests), (&run.results(), &run.sender.requests)],
+                context,
+            ),
+            false => Expectation::learn([first, &run.results()], context),
+        };
+        let is_as_many =
+            |run: &Self| earlier.is_producer || counts(&run.results()) == counts(first);
+        self.await_silence(&|run| is_as_many(run) && learn(run).is_ok())?;
         self.learn();
         // A fault must not wait for a group that only one start had.
         self.profile.member_of.retain(|it| earlier.member_of.contains(it));
@@ -130,7 +150,7 @@ impl Run<'_> {
                 return Err(Error::Unjudged("The service keeps exiting without a fault, before it has read and committed its input.".to_owned()));
             } else if self.times.result > self.times.progress + SETTLE_TIMEOUT.max(3 * needed) {
                 let source = self.watch.last_written.as_deref().filter(|_| {
-                    self.watch.records.len() > 1 || self.setting.options.results.is_some()
+                    self.watch.records.len() > 1 || !self.setting.options.results.is_empty()
                 });
                 let advice = source.map(|it| format!(" Its last record went to {it}. If that topic has heartbeats or metrics, pass --ignore-topic {it}."));
                 return Err(Error::Unjudged(format!(
@@ -174,10 +194,21 @@ impl Run<'_> {
     }
 
     fn why_no_results(&self) -> Option<String> {
-        let has_command = self.setting.options.results.is_some();
-        if has_command && self.lines.items == self.lines.initial {
-            Some("--results prints the same before and after a run without faults. It must print the service's results, and --before-each must remove them.".to_owned())
-        } else if !has_command && self.watch.records.is_empty() {
+        let commands = self.setting.options.results.len();
+        let is_unchanged = |it: &Source| self.lines.items.get(it) == self.lines.initial.get(it);
+        if let Some(source) = (0..commands).map(Source::Lines).find(is_unchanged) {
+            Some(format!(
+                "{source} prints the same before and after a run without faults. It must print the service's results, and --before-each must remove them."
+            ))
+        } else if self.profile.is_producer && self.watch.records.is_empty() {
+            let is_connected = !self.watch.apis.is_empty() && self.control.mismatch().is_none();
+            let cause = if is_connected {
+                "If another process publishes its events, start both in the command.".to_owned()
+            } else {
+                self.why_not_reading()
+            };
+            Some(format!("The requests have succeeded, but the service wrote to no topic. {cause}"))
+        } else if commands == 0 && self.watch.records.is_empty() {
             Some("The service gave no results: it wrote to no topic. If it writes to a database, print the rows with --results, and delete them with --before-each.".to_owned())
         } else {
             None
@@ -219,8 +250,8 @@ impl Run<'_> {
         let killed_ms = wall_now().0;
         let has_survived = |run: &mut Self| run.watch.last_request_ms > killed_ms + SURVIVAL.0;
         self.linger(SURVIVAL.1, &has_survived)?;
-        if has_survived(self) {
-            return Err(Error::Unjudged("The service still sends requests after it was killed, or another program uses the broker. Stop that process. If the service runs in a container or as a daemon, name a command that kills it with --kill.".to_owned()));
+        if has_survived(self) || self.is_serving()? {
+            return Err(Error::Unjudged("The service still sends or serves requests after it was killed, or another program does. Stop that process. If the service runs in a container or as a daemon, name a command that kills it with --kill.".to_owned()));
         }
         Ok(())
     }

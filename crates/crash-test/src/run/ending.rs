@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use super::evidence::KEEP_RELAYING;
 use super::supervisor::FIRST;
 use super::{LinesGuard, Run, cannot_run_twice};
 use crate::Error;
 use crate::faults::{Action, Fault, Moment};
 use crate::input::WAVES;
-use crate::judge::{Difference, Expectation, Rules, Source};
+use crate::judge::{Difference, Expectation, Rules};
 use crate::profile::LONGEST_BACKOFF;
 use crate::report::{Finding, Outcome};
 
@@ -35,7 +36,7 @@ impl Run<'_> {
             is_exactly_once: self.profile.is_exactly_once() || action == Action::RepeatInput,
             has_bad_record: matches!(action, Action::Insert(_)),
         };
-        let (difference, is_stuck) = self.await_end(expectation, rules, LONGEST_BACKOFF)?;
+        let (difference, is_stuck) = self.await_end(expectation, rules, true)?;
         let mut outcome = match Outcome::of(&difference) {
             _ if is_stuck => Outcome::StuckForGood,
             Outcome::Ok if self.is_zombie_stuck => Outcome::StuckUntilRestarted,
@@ -56,15 +57,26 @@ impl Run<'_> {
         if action == Action::RunTwo && outcome != Outcome::Ok {
             self.check_twins(&difference)?;
         }
-        let (evidence, fix) = self.explain(fault, &blow, outcome, &difference, expectation);
+        let (mut evidence, mut fix) = self.explain(fault, &blow, outcome, &difference, expectation);
         let last_lines =
             if is_stuck || self.is_zombie_stuck { self.last_lines() } else { Vec::new() };
-        if is_stuck && !self.supervisor.keeps_exiting() {
+        // Some producers publish their pending events only when they start.
+        let may_be_stuck = is_stuck || self.profile.is_producer && outcome == Outcome::Lost;
+        if may_be_stuck && !self.supervisor.keeps_exiting() {
             self.kill_instance(FIRST)?;
-            self.note(&format!("Killed the {}, because it is stuck.", self.supervisor.name(FIRST)));
+            self.note(&format!(
+                "Killed the {}, to see whether a restart helps.",
+                self.supervisor.name(FIRST)
+            ));
             self.restart()?;
-            if !self.await_end(expectation, rules, Duration::ZERO)?.1 {
+            let (after, stays_stuck) = self.await_end(expectation, rules, false)?;
+            if !stays_stuck && (is_stuck || after.missing.is_empty()) {
                 outcome = Outcome::StuckUntilRestarted;
+                if !is_stuck {
+                    evidence
+                        .push("The missing results came only after another restart.".to_owned());
+                    fix = KEEP_RELAYING.to_owned();
+                }
             }
         }
         let detail = blow
@@ -100,7 +112,7 @@ impl Run<'_> {
             return Err(cannot_run_twice(&format!(
                 "Two instances fail even without a fault. {fencing}"
             )));
-        } else if difference.missing.iter().any(|it| it.0 == Source::Lines) {
+        } else if difference.missing.iter().any(|it| it.0.is_lines()) {
             return Err(cannot_run_twice(
                 "Even without a fault, --results prints other results for two instances than for one. It must print those of both.",
             ));
@@ -130,15 +142,19 @@ impl Run<'_> {
 
     /// Waits until the results are final. Returns how they differ, and true if the service is stuck.
     ///
-    /// Complete results end the wait early. A missing one is called lost only after the full wait, and a service that
-    /// has not committed its input gets at least `backoff` to produce it.
+    /// Complete results end the wait early. A missing one is called lost only after the full wait, which allows for
+    /// long backoffs and leases if `is_patient`.
     fn await_end(
         &mut self,
         expectation: &Expectation,
         rules: Rules,
-        backoff: Duration,
+        is_patient: bool,
     ) -> Result<(Difference, bool), Error> {
         let start = self.now();
+        let (backoff, settle) = match is_patient {
+            true => (LONGEST_BACKOFF, self.profile.settle_after_fault()),
+            false => (Duration::ZERO, self.profile.settle()),
+        };
         let mut compared: Option<(Duration, Difference)> = None;
         let mut patience = self.profile.patience();
         // The limit is for a service whose results never stop changing.
@@ -163,11 +179,12 @@ impl Run<'_> {
             }
             let difference = match compared.take().filter(|it| it.0 == self.times.result) {
                 Some((_, difference)) => difference,
-                None => expectation.compare(&self.results(), rules),
+                None => expectation.compare_run((&self.results(), &self.sender.requests), rules),
             };
             if is_stalled || is_overdue {
                 // A service that skips records it has seen need not commit them.
                 let is_stuck = !difference.missing.is_empty() && caught_up.is_none()
+                    || self.sender.owed > 0
                     || self.supervisor.keeps_exiting();
                 if is_stuck && patience < backoff && !self.supervisor.keeps_exiting() {
                     patience = backoff;
@@ -176,9 +193,7 @@ impl Run<'_> {
                 return Ok((difference, is_stuck));
             }
             compared = Some((self.times.result, difference.clone()));
-            if (difference.is_complete() || silence >= self.profile.settle())
-                && self.confirm_lines()?
-            {
+            if (difference.is_complete() || silence >= settle) && self.confirm_lines()? {
                 return Ok((difference, false));
             }
         }

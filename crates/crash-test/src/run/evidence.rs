@@ -30,6 +30,12 @@ const RELOAD_STATE: &str =
 const REFUSE_OLD_WRITES: &str = "An expelled instance can still write. Use transactions, or store an offset or a version with each result, and refuse older ones.";
 const REJOIN: &str =
     "When a consumer has lost its partitions, poll again so that it rejoins its group, or exit.";
+const USE_AN_OUTBOX: &str = "Store each event in an outbox table, in the same transaction as its row. Let a relay publish it, and remove it only after the write is acknowledged. If the service keeps refused events in a table, print them with --parked.";
+const ANSWER_LAST: &str = "Report success only after all results of the request are safe. If --send uses curl, give it --fail.";
+const WRITE_ONCE: &str = "A write that has got no response may have succeeded. Before you retry it, give it a unique key.";
+/// This is the fix for a producer whose events come only after a restart.
+pub const KEEP_RELAYING: &str =
+    "Let the relay survive errors, and retry the pending events while the service runs.";
 const KEEP_ORDER: &str = "Finish each record of a key before the next one, also when it has to be retried, and set enable.idempotence=true.";
 
 /// A producer or a static member gets these errors when another one has taken its id.
@@ -69,7 +75,7 @@ impl Run<'_> {
             return Default::default();
         }
         let (skipped, repeated) = (self.skipped_records(), self.repeated_records());
-        let is_lines = |it: &(Source, _)| it.0 == Source::Lines;
+        let is_lines = |it: &(Source, _)| it.0.is_lines();
         let has_lines =
             difference.forbidden_duplicates.iter().chain(&difference.unexpected).any(is_lines);
         let has_too_much =
@@ -84,6 +90,7 @@ impl Run<'_> {
             _ if is_stuck && self.retries_commits() => DO_NOT_RETRY_COMMITS,
             _ if is_stuck && self.is_zombie_stuck => REJOIN,
             _ if is_stuck => DO_NOT_HANG,
+            _ if self.profile.is_producer => fix_for_producer(difference, unacknowledged.is_some()),
             (_, Action::RetryFirstWrite | Action::RepeatInput) => fault.fix,
             (Outcome::OutOfOrder, _) => KEEP_ORDER,
             _ if skipped.is_some() && self.profile.committed.is_empty() => USE_A_GROUP,
@@ -120,16 +127,30 @@ impl Run<'_> {
             evidence.extend(self.standstill());
         } else {
             evidence.extend(if has_too_much { repeated } else { skipped.or(repeated) });
-            if outcome == Outcome::Lost
-                && difference.dead_letters > 0
-                && !matches!(blow.action, Action::Insert(_))
-            {
-                let letters = counted(difference.dead_letters, "dead letter");
-                evidence.push(format!("The service wrote {letters}, but none has the input record of a missing result."));
-            }
             evidence.extend(examples(outcome, difference, expectation));
+            if outcome == Outcome::Lost {
+                evidence.extend(self.about_loss(blow, difference));
+            }
         }
         (evidence, fix)
+    }
+
+    /// Says why the missing results count as lost, where a reader could doubt it.
+    fn about_loss(&self, blow: &Blow, difference: &Difference) -> Vec<String> {
+        let mut sentences = Vec::new();
+        if difference.dead_letters > 0 && !matches!(blow.action, Action::Insert(_)) {
+            let letters = counted(difference.dead_letters, "dead letter");
+            sentences.push(format!(
+                "The service wrote {letters}, but none has the input record of a missing result."
+            ));
+        }
+        if self.profile.is_producer {
+            let seconds = self.profile.settle_after_fault().as_secs_f64().round();
+            sentences.push(format!(
+                "It did not come within {seconds} s. If the service retries later, raise --settle."
+            ));
+        }
+        sentences
     }
 
     /// Chooses the fix for lost results by what the service has committed.
@@ -202,6 +223,7 @@ impl Run<'_> {
             (Action::Kill(Moment::BeforeFirstCommit), _) => "The service was killed after it had fetched its first records, and before it had committed them.".to_owned(),
             (Action::Kill(_), _) => "The service was killed while it was committing, and the broker never stored the commit.".to_owned(),
             (Action::Stop, Some(commit)) => format!("The service got SIGTERM in the middle of a batch. {commit} before it ended."),
+            (Action::Stop, None) if self.profile.is_producer => "The service got SIGTERM while it waited for a write.".to_owned(),
             (Action::Stop, None) => "The service got SIGTERM in the middle of a batch.".to_owned(),
             (Action::Expel, _) => "The service's session expired in the middle of a batch, as it does after a long pause.".to_owned(),
             (Action::KillWhenCaughtUp, _) => "The service was killed each time that it had committed all its input so far.".to_owned(),
@@ -288,7 +310,18 @@ impl Run<'_> {
             .open_transactions
             .first()
             .map(|id| format!("The transaction {id:?} stays open."));
-        behind.into_iter().chain(open).chain(self.failed_requests()).collect()
+        let refused =
+            self.sender.failure.iter().map(|it| format!("No request succeeds any more. {it}"));
+        behind.into_iter().chain(open).chain(refused).chain(self.failed_requests()).collect()
+    }
+}
+
+fn fix_for_producer(difference: &Difference, is_unacknowledged: bool) -> &'static str {
+    match difference.incomplete.first() {
+        Some(it) if it.has.is_some() => USE_AN_OUTBOX,
+        Some(_) if is_unacknowledged => "Set acks=all.",
+        Some(_) => ANSWER_LAST,
+        None => WRITE_ONCE,
     }
 }
 
@@ -296,7 +329,8 @@ impl Run<'_> {
 fn examples(outcome: Outcome, difference: &Difference, expectation: &Expectation) -> Vec<String> {
     let kind = |source: &Source| match source {
         Source::Topic(topic) => format!("record in {topic}"),
-        Source::Lines => "line".to_owned(),
+        Source::Lines(0) => "line".to_owned(),
+        source => format!("line of {source}"),
     };
     if let (Outcome::OutOfOrder, Some((source, item))) = (outcome, difference.out_of_order.first())
     {

@@ -89,6 +89,9 @@ impl Run<'_> {
     /// Starts the service again after it was killed.
     pub(super) fn restart(&mut self) -> Result<(), Error> {
         self.end_sessions(FIRST)?;
+        if self.profile.is_producer {
+            self.send(1);
+        }
         self.start_instance(FIRST)
     }
 
@@ -161,8 +164,8 @@ impl Run<'_> {
             Moment::BeforeFirstCommit => self.on_apis(&["OffsetCommit", commit[0]], hold)?,
             Moment::AfterCommit => self.on_apis(&commit, Effect::Delay(COMMIT_DELAY))?,
         };
-        let (fetched, has_rules) = (self.watch.fetched.clone(), !rules.is_empty());
-        let has_fetched = |run: &Self| run.watch.fetched != fetched;
+        let (fetched, has_rules) = (self.intake(), !rules.is_empty());
+        let has_fetched = |run: &Self| run.intake() != fetched;
         if moment == Moment::AfterCommit && self.catch_commit()? {
             return Ok(Some(rules));
         }
@@ -380,9 +383,9 @@ impl Run<'_> {
         self.note("Taking the database away.");
         let outage =
             self.run_option("--database-down", options.database_down.as_deref()).and_then(|()| {
-                let fetched = self.watch.fetched.clone();
+                let fetched = self.intake();
                 let has_noticed =
-                    self.provoke(&|run| Ok(run.watch.fetched != fetched || run.has_exits()))?;
+                    self.provoke(&|run| Ok(run.intake() != fetched || run.has_exits()))?;
                 self.linger(DATABASE_OUTAGE, &|_| false)?;
                 self.linger(
                     self.profile.commit_window().saturating_sub(DATABASE_OUTAGE),

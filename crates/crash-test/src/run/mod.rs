@@ -2,8 +2,8 @@
 //!
 //! Everything happens on one thread. Each wait calls [`Run::tick`], which looks at the broker, and restarts
 //! the service if it has ended. `baseline.rs` has the runs without faults, `injection.rs` places a fault,
-//! `instances.rs` one with two instances, `ending.rs` waits for its outcome, `evidence.rs` explains a failure, and
-//! `lines.rs` runs `--results`.
+//! `instances.rs` one with two instances, `ending.rs` waits for its outcome, `evidence.rs` explains a failure,
+//! `lines.rs` runs `--results`, and `sender.rs` runs `--send`.
 
 mod baseline;
 mod ending;
@@ -11,6 +11,7 @@ mod evidence;
 mod injection;
 mod instances;
 mod lines;
+mod sender;
 mod supervisor;
 
 use std::path::Path;
@@ -18,11 +19,13 @@ use std::time::Duration;
 
 use ottla_client::groups;
 use ottla_system::sys::clock::wall_now;
-use ottla_types::{SortedSet, TopicPartition};
+use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
 pub use self::instances::cannot_run_twice;
 use self::lines::Lines;
 pub use self::lines::LinesGuard;
+pub use self::sender::{Numbers, PLACEHOLDER};
+use self::sender::{REQUESTS_PER_WAVE, Sender};
 use self::supervisor::{FIRST, SECOND, Supervisor};
 use crate::control::Control;
 use crate::input::{Input, InputRecord, WAVES};
@@ -51,6 +54,8 @@ pub struct Setting<'s> {
     pub options: &'s Options,
     /// The records to feed.
     pub input: &'s Input,
+    /// The numbers for the requests of a producer.
+    pub numbers: &'s Numbers,
     /// The time, and the user's interruption.
     pub timer: &'s Timer,
     /// This is called at each tick, to redraw the line of progress.
@@ -85,8 +90,9 @@ pub struct Run<'s> {
     launcher: Launcher,
     watch: Watch,
     lines: Lines,
+    sender: Sender,
     times: Times,
-    /// The number of records that have been fed, and the next wave.
+    /// The number of records or requests that have been fed, and the next wave.
     fed: usize,
     wave: usize,
     /// The input topic that has got all its waves already.
@@ -115,7 +121,7 @@ impl<'s> Run<'s> {
         // A commit whose response is delayed is not in the list of requests yet.
         watch.committers.extend(profile.committed.iter().map(|it| it.0.clone()));
         let launcher = Launcher::new(directory, control.broker.variables.clone())?;
-        let (supervisor, lines, times) = Default::default();
+        let (supervisor, lines, sender, times) = Default::default();
         Ok(Self {
             setting,
             profile,
@@ -124,6 +130,7 @@ impl<'s> Run<'s> {
             launcher,
             watch,
             lines,
+            sender,
             times,
             fed: 0,
             wave: 0,
@@ -180,6 +187,7 @@ impl<'s> Run<'s> {
         self.launcher.limit_logs()?;
         // What an instance did before it ended must be known when its end is judged.
         let exits = self.supervisor.take_exits();
+        self.drive_requests()?;
         self.look()?;
         exits.into_iter().enumerate().try_for_each(|(index, exit)| self.supervise(index, exit))
     }
@@ -277,6 +285,9 @@ impl<'s> Run<'s> {
         let input = self.setting.input;
         let mut records = Vec::from_iter((self.wave..end).flat_map(|wave| input.wave(wave)));
         records.retain(|it| Some(&*it.partition.topic) != self.ahead.as_deref());
+        if self.profile.is_producer && self.wave < end {
+            self.send(REQUESTS_PER_WAVE * (end - self.wave));
+        }
         self.wave = self.wave.max(end);
         if records.is_empty() { Ok(()) } else { self.feed(&records) }
     }
@@ -292,10 +303,16 @@ impl<'s> Run<'s> {
         self.setting.input.partitions().find(|it| self.position(it).is_none())
     }
 
-    /// Returns true if the service's current processes have fetched all input so far.
+    /// Returns true if the service's current processes have fetched all input so far, or served all requests.
     fn is_fetched(&self) -> bool {
         let end = |partition| self.watch.logs.get(partition).map_or(0, |log| log.end);
-        self.setting.input.partitions().all(|it| self.position(it) >= Some(end(it)))
+        self.sender.owed == 0
+            && self.setting.input.partitions().all(|it| self.position(it) >= Some(end(it)))
+    }
+
+    /// Returns a value that changes whenever the service gets new input.
+    fn intake(&self) -> (SortedMap<TopicPartition, i64>, usize) {
+        (self.watch.fetched.clone(), self.sender.started())
     }
 
     /// Returns the groups and topics for which commits are expected.
@@ -312,7 +329,8 @@ impl<'s> Run<'s> {
         let repartitioned =
             written.filter(|it| it.ends_with("-repartition") && self.watch.is_of_streams(it));
         let mut to_read = self.setting.input.topics().into_iter().chain(repartitioned);
-        to_read.all(|topic| topics.iter().any(|it| it.1 == topic))
+        self.sender.owed == 0
+            && to_read.all(|topic| topics.iter().any(|it| it.1 == topic))
             && self.watch.uncommitted(&topics).next().is_none()
             && self.watch.open_transactions.is_empty()
     }
@@ -342,6 +360,9 @@ impl<'s> Run<'s> {
         self.reset_database(guard)?;
         let start = self.now();
         self.start_instance(FIRST)?;
+        if self.profile.is_producer {
+            self.await_serving()?;
+        }
         // A service that ends when it has read everything need not fetch from an empty topic.
         let has_finished = |run: &Self| run.supervisor.has_finished() && !run.watch.apis.is_empty();
         let is_refused = |run: &Self| {
@@ -406,7 +427,9 @@ impl<'s> Run<'s> {
             .iter()
             .any(|it| line.contains(it))
         };
-        let may_be_starting = !self.has_exits() && !self.last_lines().iter().any(is_failure);
+        let may_be_starting = !self.profile.is_producer
+            && !self.has_exits()
+            && !self.last_lines().iter().any(is_failure);
         if let Some(hint) = self.control.mismatch() {
             format!(
                 "The service reached the broker, but its handshake failed. {hint} For a listener with TLS and SASL, use --sasl-ssl."
@@ -440,8 +463,7 @@ impl<'s> Run<'s> {
             .records
             .iter()
             .map(|(topic, items)| (Source::Topic(topic.clone()), items.clone()));
-        let lines = Some((Source::Lines, self.lines.items.clone())).filter(|it| !it.1.is_empty());
-        topics.chain(lines).collect()
+        topics.chain(self.lines.items.clone()).collect()
     }
 }
 

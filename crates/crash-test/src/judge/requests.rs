@@ -1,0 +1,438 @@
+//! Judges a producer, whose input is the numbered requests of `--send`. `[P]`
+//!
+//! The expectation has the results of one request, and each other request is compared with that. A result belongs
+//! to the request whose number it has, or else to the request of a result with which it shares an id.
+
+use ottla_types::{SortedMap, SortedSet};
+
+use super::item::{Fields, Item};
+use super::{Context, Difference, Expectation, Expected, Mode, Results, Rules, Source};
+
+/// A crash test takes its numbers from one block of this size. They have nine digits, so no other value looks like one.
+pub const BLOCK: u32 = 100_000;
+
+/// A request is one run of `--send` that has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Request {
+    /// The number that has replaced `{id}`.
+    pub number: u32,
+    /// True if the exit code was 0.
+    pub has_succeeded: bool,
+}
+
+/// A sample has the results of a run, and the requests that have led to them.
+pub type Sample<'s> = (&'s Results, &'s [Request]);
+
+/// A link says that a field has the value of a field in another result of the same request.
+#[derive(Clone, Debug)]
+struct Link {
+    from: (Source, String),
+    to: (Source, String),
+}
+
+/// The model says how the results of a producer belong to its requests.
+#[derive(Clone, Debug)]
+pub struct Model {
+    /// The number of the request whose results the expectation has.
+    number: u32,
+    links: Vec<Link>,
+    /// The sources that have results of no request even without faults, such as a header or a total.
+    shared: SortedSet<Source>,
+}
+
+/// This is a request that has only some of its results, or none although it has succeeded.
+#[derive(Clone, Debug)]
+pub struct Incomplete {
+    /// The request, unless the remaining results do not show which one it was.
+    pub request: Option<Request>,
+    /// A source that has a result of the request.
+    pub has: Option<Source>,
+    /// A source that lacks one.
+    pub lacks: Source,
+}
+
+/// This has each result of a run, with its source, its fields and the number of its request.
+struct Ledger<'r>(Vec<(&'r Source, &'r Item, Fields, Option<u32>)>);
+
+impl<'r> Ledger<'r> {
+    fn of((results, requests): Sample<'r>, links: &[Link]) -> Self {
+        // The request that is still running has the next number.
+        let newest = requests.last().map_or(0, |it| it.number + 1);
+        let all =
+            results.iter().flat_map(|(source, items)| items.iter().map(move |it| (source, it)));
+        let entry =
+            |(source, item): (_, &'r Item)| (source, item, item.fields(), number_in(item, newest));
+        let mut ledger = Self(all.map(entry).collect());
+        links.iter().for_each(|link| ledger.follow(link));
+        ledger
+    }
+
+    /// Returns the request that each value of a field stands for, or `None` if several requests have the value.
+    fn owners(&self, (source, path): &(Source, String)) -> SortedMap<String, Option<u32>> {
+        let mut owners = SortedMap::new();
+        for (_, _, fields, owner) in self.0.iter().filter(|it| it.0 == source && it.3.is_some()) {
+            if let Some(value) = fields.get(path) {
+                owners.entry(value.clone()).or_insert(*owner).take_if(|it| Some(*it) != *owner);
+            }
+        }
+        owners
+    }
+
+    fn follow(&mut self, link: &Link) {
+        let owners = self.owners(&link.to);
+        for (source, _, fields, owner) in &mut self.0 {
+            if **source == link.from.0 && owner.is_none() {
+                *owner = fields.get(&link.from.1).and_then(|it| *owners.get(it)?);
+            }
+        }
+    }
+
+    /// Returns true if a link would give each successful request one more result.
+    fn confirms(&self, link: &Link, requests: &[Request]) -> bool {
+        let owners = self.owners(&link.to);
+        let open = self.0.iter().filter(|it| *it.0 == link.from.0 && it.3.is_none());
+        let found =
+            SortedSet::from_iter(open.filter_map(|it| *owners.get(it.2.get(&link.from.1)?)?));
+        requests.iter().all(|it| !it.has_succeeded || found.contains(&it.number))
+    }
+
+    /// Returns the fields of the results that have a request, or of those that have none.
+    fn paths(&self, has_owner: bool) -> SortedSet<(Source, String)> {
+        let chosen = self.0.iter().filter(|it| it.3.is_some() == has_owner);
+        chosen.flat_map(|it| it.2.keys().map(|path| (it.0.clone(), path.clone()))).collect()
+    }
+
+    /// Returns the results of one request, with another number in place of its own.
+    fn results_of(&self, number: u32, replacement: u32) -> Results {
+        let mut results = Results::new();
+        for (source, item, ..) in self.0.iter().filter(|it| it.3 == Some(number)) {
+            results.entry((*source).clone()).or_default().push(renumbered(
+                item,
+                number,
+                replacement,
+            ));
+        }
+        results
+    }
+
+    /// Returns the first line of a source, if it belongs to no request. It can name the columns.
+    fn header(&self, source: &Source) -> Option<Item> {
+        let first = self.0.iter().find(|it| it.0 == source)?;
+        (source.is_lines() && first.3.is_none()).then(|| first.1.clone())
+    }
+}
+
+/// Returns digits as they look in a value that is shown in hexadecimal, as `bytea` is.
+fn in_hexadecimal(number: u32) -> String {
+    number.to_string().chars().flat_map(|digit| ['3', digit]).collect()
+}
+
+/// Returns the number of a request that a result has. It is in the block of `newest`, and not higher.
+fn number_in(item: &Item, newest: u32) -> Option<u32> {
+    let (block, length) = (newest / BLOCK, newest.to_string().len());
+    let mut found = Vec::new();
+    for text in item.key.iter().chain(&item.value) {
+        for (start, width) in [(block.to_string(), 1), (in_hexadecimal(block), 2)] {
+            for (at, _) in text.match_indices(&start) {
+                let end = at + width * length;
+                let Some(digits) = text.get(at..end) else { continue };
+                let number =
+                    String::from_iter(digits.chars().skip(width - 1).step_by(width)).parse::<u32>();
+                let is_digit = |it: char| it.is_ascii_digit();
+                // A part of a longer number, such as a time, can look like one by chance.
+                let stands_alone =
+                    !text[..at].ends_with(is_digit) && !text[end..].starts_with(is_digit);
+                found.extend(number.ok().filter(|it| *it <= newest).map(|it| (stands_alone, it)));
+            }
+        }
+    }
+    found.into_iter().max().map(|it| it.1)
+}
+
+fn renumbered(item: &Item, from: u32, to: u32) -> Item {
+    let replaced = |text: &String| {
+        text.replace(&from.to_string(), &to.to_string())
+            .replace(&in_hexadecimal(from), &in_hexadecimal(to))
+    };
+    Item { key: item.key.as_ref().map(replaced), value: item.value.as_ref().map(replaced) }
+}
+
+/// Finds the links that hold in both runs, and follows them.
+fn learn_links(ledgers: &mut [Ledger<'_>; 2], runs: [Sample<'_>; 2]) -> Vec<Link> {
+    let mut links = Vec::new();
+    loop {
+        let (open, owned) = (ledgers[1].paths(false), ledgers[1].paths(true));
+        let pairs = open.iter().flat_map(|from| owned.iter().map(move |to| (from, to)));
+        let holds =
+            |link: &Link| ledgers.iter().zip(runs).all(|(it, run)| it.confirms(link, run.1));
+        let candidates = pairs.map(|(from, to)| Link { from: from.clone(), to: to.clone() });
+        // The serial numbers of two tables are equal until a transaction is rolled back, so a longer id is better.
+        let length = |link: &Link| ledgers[1].owners(&link.to).keys().map(String::len).min();
+        let is_reference =
+            |link: &Link| !link.from.1.ends_with(".id") && !link.from.1.ends_with("#001");
+        let best = candidates
+            .filter(holds)
+            .min_by_key(|it| (std::cmp::Reverse(length(it)), !is_reference(it)));
+        let Some(link) = best else { return links };
+        ledgers.iter_mut().for_each(|it| it.follow(&link));
+        links.push(link);
+    }
+}
+
+impl Expectation {
+    /// Learns what one request produces from two runs without faults, or returns the reason why that is not possible.
+    pub fn learn_requests(runs: [Sample<'_>; 2], context: &Context) -> Result<Self, String> {
+        let mut ledgers = runs.map(|it| Ledger::of(it, &[]));
+        let links = learn_links(&mut ledgers, runs);
+        let successes = |run: usize| {
+            runs[run].1.iter().filter(|it| it.has_succeeded).map(move |it| (run, it.number))
+        };
+        let requests = Vec::from_iter(successes(0).chain(successes(1)));
+        let number = requests.first().ok_or("No request has succeeded.")?.1;
+        let each = Vec::from_iter(
+            requests.iter().map(|(run, own)| (*own, ledgers[*run].results_of(*own, number))),
+        );
+        let mut sources = SortedMap::new();
+        for source in SortedSet::from_iter(runs.iter().flat_map(|it| it.0.keys())) {
+            if *source != Source::Parked {
+                let expected =
+                    Expected::of_requests(source, &each, ledgers[0].header(source), context)?;
+                sources.insert(source.clone(), expected);
+            }
+        }
+        context.check_ignored(runs.map(|it| it.0))?;
+        let unowned = ledgers.iter().flat_map(|it| &it.0).filter(|it| it.3.is_none());
+        let shared = unowned.map(|it| it.0.clone()).collect();
+        Ok(Self { sources, input: Vec::new(), model: Some(Model { number, links, shared }) })
+    }
+
+    /// Compares a run with the expectation. A request that has failed may also have no results at all.
+    pub fn compare_run(&self, sample: Sample<'_>, rules: Rules) -> Difference {
+        let Some(model) = &self.model else { return self.compare(sample.0, rules) };
+        let (ledger, mut total) = (Ledger::of(sample, &model.links), Difference::default());
+        for request in sample.1 {
+            let results = ledger.results_of(request.number, model.number);
+            if request.has_succeeded || results.keys().any(|it| self.sources.contains_key(it)) {
+                let mut difference = self.compare_request(*request, &results, rules);
+                for (_, item) in difference.lists().into_iter().flatten() {
+                    *item = renumbered(item, model.number, request.number);
+                }
+                total.append(difference);
+            }
+        }
+        let is_orphan =
+            |source: &Source| self.sources.contains_key(source) && !model.shared.contains(source);
+        for (source, item, ..) in ledger.0.iter().filter(|it| it.3.is_none() && is_orphan(it.0)) {
+            total.unexpected.push(((*source).clone(), (*item).clone()));
+            if let Some(link) = model.links.iter().find(|it| it.from.0 == **source) {
+                let (has, lacks) = (Some((*source).clone()), link.to.0.clone());
+                total.incomplete.insert(0, Incomplete { request: None, has, lacks });
+            }
+        }
+        total
+    }
+
+    fn compare_request(&self, request: Request, results: &Results, rules: Rules) -> Difference {
+        let mut difference = Difference::default();
+        let count = |source: &Source| results.get(source).map_or(0, Vec::len);
+        for (source, expected) in &self.sources {
+            expected.compare(
+                source,
+                results.get(source).map_or(&[], Vec::as_slice),
+                rules,
+                &mut difference,
+            );
+        }
+        difference.dead_letters =
+            results.keys().filter(|it| !self.sources.contains_key(*it)).map(count).sum();
+        if difference.dead_letters > 0 {
+            // A dead letter stands for the events. The rows must be there, but can say that the request is parked.
+            let has_rows = |source: &Source| count(source) == self.sources[source].items.len();
+            difference.unexpected.retain(|it| !it.0.is_lines() || !has_rows(&it.0));
+            difference.parked =
+                difference.missing.extract_if(.., |it| !it.0.is_lines() || has_rows(&it.0)).count();
+        }
+        if let Some((lacks, _)) =
+            difference.missing.first().filter(|_| difference.unexpected.is_empty())
+        {
+            let others = results.keys().filter(|it| *it != lacks && self.sources.contains_key(*it));
+            let has = others.min_by_key(|it| it.is_lines() == lacks.is_lines()).cloned();
+            difference.incomplete.push(Incomplete {
+                request: Some(request),
+                has,
+                lacks: lacks.clone(),
+            });
+        }
+        difference
+    }
+}
+
+impl Expected {
+    /// Learns from the results of each successful request. A field is compared only if they all agree in it.
+    fn of_requests(
+        source: &Source,
+        each: &[(u32, Results)],
+        header: Option<Item>,
+        context: &Context,
+    ) -> Result<Self, String> {
+        let items = |results: &Results| {
+            let mut items = results.get(source).cloned().unwrap_or_default();
+            // An outbox can send an event twice even without a fault.
+            let mut seen = SortedSet::new();
+            items.retain(|it| source.is_lines() || seen.insert(it.clone()));
+            items
+        };
+        let (first, count) = (each[0].0, items(&each[0].1).len());
+        if let Some((other, results)) = each.iter().find(|it| items(&it.1).len() != count) {
+            return Err(format!(
+                "Without faults, request {first} has {count} results in {source}, and request {other} has {}. Each request must lead to the same results, apart from its number.",
+                items(results).len()
+            ));
+        } else if count == 0 {
+            return Err(format!(
+                "No result in {source} has the number of its request, or an id of a result that has. Put {{id}} where the service stores it.{}",
+                if source.is_lines() { "" } else { " To leave out a topic, use --ignore-topic." }
+            ));
+        }
+        let with_header = |results| Vec::from_iter(header.iter().cloned().chain(items(results)));
+        let model = with_header(&each[0].1);
+        let beside =
+            |results| Self::select(source, Mode::All, [&model, &with_header(results)], context);
+        let mut expected = beside(&each[0].1)?;
+        for (_, results) in &each[1..] {
+            let (own, other) = (&mut expected.fields, beside(results)?.fields);
+            own.varying.extend(own.compared.extract_if(.., |it| !other.compared.contains(it)));
+            own.optional.retain(|it| other.optional.contains(it) || other.compared.contains(it));
+        }
+        ottla_types::Sort::order(&mut expected.fields.varying[..]);
+        expected.items.drain(..usize::from(header.is_some()));
+        Ok(expected)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_system::sys::random::Random;
+    use ottla_system::testing::fuzz::{each_seed, fuzz};
+    use serde_json::json;
+
+    use super::*;
+    use crate::report::Outcome;
+
+    const FIRST: u32 = 4711 * BLOCK;
+
+    /// This says whether a request has succeeded, has a row, and how many events it has.
+    type Fate = (bool, bool, usize);
+    const WHOLE: Fate = (true, true, 1);
+
+    /// Returns a run of a service whose events have the request's number, or only the id of its row.
+    fn run(style: u64, first: u32, fates: &[Fate], dice: &Random) -> (Results, Vec<Request>) {
+        let (mut results, mut requests) = (Results::new(), Vec::new());
+        let mut add = |source, key, value: String| {
+            results.entry(source).or_default().push(Item { key, value: Some(value) })
+        };
+        if style == 3 {
+            add(Source::Lines(0), None, "id|ref|attempts".to_owned());
+        }
+        for ((has_succeeded, has_row, events), (number, serial)) in
+            fates.iter().zip((first..).zip(1..))
+        {
+            let id = if style == 1 { dice.uuid().to_string() } else { serial.to_string() };
+            let reference = if style == 2 {
+                format!("\\x{}", in_hexadecimal(number))
+            } else {
+                format!("R{number}")
+            };
+            let attempts = if style == 3 && !has_succeeded { 2 } else { 1 };
+            if *has_row {
+                add(Source::Lines(0), None, format!("{id}|{reference}|{attempts}"));
+            }
+            let event = match style {
+                1 | 4 => json!({"order": id, "at": dice.below(1 << 40)}),
+                _ => json!({"order": id, "ref": number, "type": "created"}),
+            };
+            for _ in 0..*events {
+                add(Source::Topic("orders".into()), Some(id.clone()), event.to_string());
+            }
+            requests.push(Request { number, has_succeeded: *has_succeeded });
+        }
+        (results, requests)
+    }
+
+    fn learned(style: u64, dice: &Random) -> Expectation {
+        let runs = [FIRST, FIRST + 20]
+            .map(|first| run(style, first, &[(false, false, 0), WHOLE, WHOLE, WHOLE], dice));
+        Expectation::learn_requests(
+            runs.each_ref().map(|it| (&it.0, &it.1[..])),
+            &Context::default(),
+        )
+        .unwrap()
+    }
+
+    #[test]
+    fn a_request_has_all_its_results_or_has_failed_and_has_none() {
+        each_seed(300, |seed| {
+            let (dice, style) = (Random::from_seed(seed), seed % 5);
+            let harmless = [WHOLE, (true, true, 2), (false, true, 1), (false, false, 0)];
+            let mut fates = Vec::from_iter((0..8).map(|_| harmless[dice.below(4) as usize]));
+            let odd = (dice.below(2) == 0, dice.below(2) == 0, dice.below(2) as usize);
+            fates.insert(dice.below(8) as usize, odd);
+            let (results, requests) = run(style, FIRST + 40, &fates, &dice);
+            let difference =
+                learned(style, &dice).compare_run((&results, &requests), Rules::default());
+            assert_eq!(
+                Outcome::of(&difference) == Outcome::Ok,
+                harmless.contains(&odd),
+                "{odd:?}: {difference:?}"
+            );
+            let lacks = difference.incomplete.first().map(|it| it.lacks.is_lines());
+            match odd {
+                (_, true, 0) => assert_eq!(lacks, Some(false)),
+                (_, false, 1) => assert_eq!(lacks, Some(true)),
+                _ => {}
+            }
+        });
+    }
+
+    #[test]
+    fn a_dead_letter_stands_for_the_event_of_its_own_request_and_not_for_a_row() {
+        let dice = Random::from_seed(1);
+        for (fate, parked, outcome) in [
+            ((true, true, 0), 41, Outcome::Ok),
+            ((true, true, 0), 40, Outcome::Lost),
+            ((true, false, 0), 41, Outcome::Lost),
+        ] {
+            let (mut results, requests) = run(0, FIRST + 40, &[WHOLE, fate], &dice);
+            results
+                .insert(Source::Parked, Item::of_output(&format!("7|{}|refused", FIRST + parked)));
+            let difference = learned(0, &dice).compare_run((&results, &requests), Rules::default());
+            assert_eq!(Outcome::of(&difference), outcome);
+        }
+    }
+
+    #[test]
+    fn the_rows_of_earlier_runs_do_not_count_and_a_second_row_does() {
+        let dice = Random::from_seed(1);
+        let (mut results, requests) = run(0, FIRST + 39, &[(true, true, 0), WHOLE], &dice);
+        let outcome = |results: &Results| {
+            Outcome::of(&learned(0, &dice).compare_run((results, &requests[1..]), Rules::default()))
+        };
+        assert_eq!(outcome(&results), Outcome::Ok);
+        results
+            .entry(Source::Lines(0))
+            .or_default()
+            .extend(Item::of_output(&format!("9|R{}|1", FIRST + 40)));
+        assert_eq!(outcome(&results), Outcome::Duplicated);
+    }
+
+    #[test]
+    fn any_text_has_a_number_of_the_block_or_none() {
+        let text = format!("é{FIRST} 1{}2 {}", FIRST + 7, in_hexadecimal(FIRST + 9));
+        fuzz(2000, &[text.into()], |bytes| {
+            let item = Item { key: None, value: Some(String::from_utf8_lossy(bytes).into()) };
+            assert!(
+                number_in(&item, FIRST + 50).is_none_or(|it| (FIRST..=FIRST + 50).contains(&it))
+            );
+        });
+    }
+}
