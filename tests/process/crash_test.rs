@@ -40,6 +40,12 @@ fn a_usage_error_starts_no_service_and_keeps_nothing() {
         (36, "--only write-overtaken", "needs --ordered"),
         (36, "--instances 2 --kill true", "cannot tell two instances apart"),
         (36, "--port-env PORT=80", "only the name"),
+        (36, "--send true", "expected {id}"),
+        (36, "--send {id}", "cannot be used with"),
+        (36, "--only call-fails", "needs --via or --stub"),
+        (36, "--via NO_SUCH_VARIABLE", "pass --via NO_SUCH_VARIABLE=VALUE"),
+        (36, "--via DB=postgres://app:secret@/shop", "app:[hidden]@/shop: expected one host"),
+        (36, "--stub API --stub API", "API twice"),
         (36, "--seed missing", "missing"),
         (36, "--override log.dirs=data", "log.dirs"),
     ] {
@@ -66,6 +72,20 @@ fn a_service_that_does_nothing_does_not_pass() {
         assert!(report["reason"].as_str().unwrap().contains(reason), "{report}");
         assert_eq!(report["last_lines"][0] == "farewell", !options.ends_with("false"), "{report}");
         assert_eq!(kept_runs(&directory), 1);
+    }
+}
+
+#[test]
+fn a_producer_that_serves_no_request_does_not_pass() {
+    for (send, reason) in [
+        ("no-such-program {id}", "--send has failed (exit status: 127)"),
+        ("false {id}", "No request has succeeded within 1 s"),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut command = ottla("crash-test --port 0 --start-timeout 1s --send");
+        command.args([send, "--", "sleep", "600"]).env("TMPDIR", directory.path());
+        let done = finish(&mut command, "");
+        assert!(done.code == Some(3) && done.out.contains(reason), "{}", done.out);
     }
 }
 

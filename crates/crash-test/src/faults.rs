@@ -5,6 +5,7 @@ use std::time::Duration;
 use ottla_protocol::ErrorCode;
 
 use crate::profile::Profile;
+use crate::steps::Step;
 
 /// A moment is the point in a service's work at which a fault strikes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +46,61 @@ pub enum Effect {
     Error(ErrorCode),
     /// It is carried out, and gets an error all the same.
     ErrorAfter(ErrorCode),
+}
+
+/// A strike is what happens at a step, which is a statement to a database or a call to an API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Strike {
+    /// The step is carried out, its response is withheld, and the service is killed.
+    KillAfter,
+    /// The connection closes, and the step is not carried out.
+    CutBefore,
+    /// The step is carried out, and the connection closes instead of its response.
+    CutAfter,
+    /// The step waits for longer than a commit takes, and the service is then killed.
+    Hold,
+    /// The call gets the status 503, and is not carried out.
+    Unavailable,
+    /// The dependency closes its connections, and takes no new ones for a while.
+    Refuse,
+}
+
+impl Strike {
+    /// Returns true if the step is carried out first.
+    pub fn is_after(self) -> bool {
+        matches!(self, Self::KillAfter | Self::CutAfter)
+    }
+
+    /// Returns true if the service is killed.
+    pub fn kills(self) -> bool {
+        matches!(self, Self::KillAfter | Self::Hold)
+    }
+
+    /// Returns the name of its row in the table of results.
+    pub fn title(self, step: &str) -> String {
+        match self {
+            Self::KillAfter => format!("killed after {step}"),
+            Self::CutBefore => format!("cut before {step}"),
+            Self::CutAfter => format!("cut after {step}"),
+            Self::Hold => format!("killed during {step}"),
+            Self::Unavailable => format!("{step} answers 503"),
+            Self::Refuse => format!("{step} away"),
+        }
+    }
+
+    /// Returns the steps that it happens at. `dependencies` are the names of the proxies and stubs.
+    pub fn steps(self, all: &[Step], dependencies: &[String]) -> Vec<Step> {
+        let dependencies = dependencies.iter().enumerate();
+        match self {
+            Self::KillAfter | Self::CutBefore | Self::CutAfter => all.to_vec(),
+            Self::Hold => dependencies
+                .filter_map(|(index, _)| all.iter().find(|it| it.dependency == index))
+                .cloned()
+                .collect(),
+            Self::Unavailable => all.iter().filter(|it| it.is_call).cloned().collect(),
+            Self::Refuse => dependencies.map(|(index, name)| Step::any_of(index, name)).collect(),
+        }
+    }
 }
 
 /// A check judges the runs without faults, and has no run of its own.
@@ -88,6 +144,8 @@ pub enum Action {
     BrokerAway,
     /// The user's commands stop and start the database.
     DatabaseAway,
+    /// This happens at each step that it applies to, one after the other.
+    Sweep(Strike),
     /// The input gets one more record.
     Insert(BadRecord),
     /// Each wave of the input arrives twice.
@@ -112,6 +170,7 @@ impl Action {
                 | Self::FailAllWrites(_)
                 | Self::BrokerAway
                 | Self::DatabaseAway
+                | Self::Sweep(_)
         )
     }
 
@@ -121,7 +180,7 @@ impl Action {
     }
 }
 
-/// A fault is one row in the results of a crash test.
+/// A fault is one row in the results of a crash test, or one for each step.
 #[derive(Debug)]
 pub struct Fault {
     /// The name for `--only`, `--skip`, `--accept` and JSON.
@@ -140,6 +199,7 @@ pub const RETRIABLE: ErrorCode = ErrorCode::NotEnoughReplicas;
 const REFUSAL: ErrorCode = ErrorCode::InvalidRecord;
 
 const COMMIT_LAST: &str = "Commit an offset only after the record's results are safe.";
+const HANDLE_FAILED_STEPS: &str = "If a statement or a call fails, retry it or exit without committing. Do not log the error and go on.";
 const HANDLE_BAD_RECORDS: &str = "Catch the error for each record, write the record to a dead letter topic or skip it, and go on.";
 
 /// These are all checks and faults, in the order in which they run.
@@ -283,6 +343,42 @@ pub const FAULTS: &[Fault] = &[
         fix: "If the database fails, retry or exit without committing. Do not log the error and go on.",
     },
     Fault {
+        id: "killed-after-step",
+        name: "killed after each step",
+        action: Action::Sweep(Strike::KillAfter),
+        fix: "Mark a record as done only after its other steps, or in the same database transaction.",
+    },
+    Fault {
+        id: "cut-before-step",
+        name: "cut before each step",
+        action: Action::Sweep(Strike::CutBefore),
+        fix: HANDLE_FAILED_STEPS,
+    },
+    Fault {
+        id: "cut-after-step",
+        name: "cut after each step",
+        action: Action::Sweep(Strike::CutAfter),
+        fix: "A step that has got no response may have succeeded. Retry the whole record, and mark it as done only with its last step.",
+    },
+    Fault {
+        id: "step-held",
+        name: "killed during first steps",
+        action: Action::Sweep(Strike::Hold),
+        fix: "Wait for the response to each step before you commit the record's offset.",
+    },
+    Fault {
+        id: "call-fails",
+        name: "each call answers 503",
+        action: Action::Sweep(Strike::Unavailable),
+        fix: "Check the status of every response. After a 503, retry the call or exit without committing.",
+    },
+    Fault {
+        id: "connections-refused",
+        name: "each dependency away",
+        action: Action::Sweep(Strike::Refuse),
+        fix: HANDLE_FAILED_STEPS,
+    },
+    Fault {
         id: "scaled",
         name: "scaled up and down",
         action: Action::Scale,
@@ -316,6 +412,9 @@ impl Fault {
             }
             Action::Check(Check::IsolationLevel) if !profile.is_exactly_once() => {
                 Some("the service uses no transactions")
+            }
+            Action::Sweep(Strike::Unavailable) if !profile.steps.iter().any(|it| it.is_call) => {
+                Some("no step is an HTTP call")
             }
             Action::Insert(BadRecord::Empty) if !has_json_input => {
                 Some("the input is not plain JSON")

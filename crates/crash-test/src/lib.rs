@@ -4,6 +4,7 @@
 //! session ─▶ run (twice without faults, then for each row of `faults`) ─▶ judge, checks ─▶ report
 //!             ├─▶ control: feeds the input, and places fault rules over HTTP
 //!             ├─▶ sender: runs `--send`, which is the input of a producer
+//!             ├─▶ proxy: sees the statements to databases and APIs, from which `steps` learns where to strike
 //!             ├─▶ watch: follows the service's requests, commits and records, and fills the timeline
 //!             └─▶ processes: the user's shell commands, and each instance of the service below its keeper
 //! ```
@@ -21,10 +22,12 @@ mod logs;
 mod options;
 mod processes;
 mod profile;
+mod proxy;
 mod report;
 mod run;
 mod secrets;
 mod session;
+mod steps;
 mod timeline;
 mod watch;
 

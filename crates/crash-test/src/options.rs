@@ -33,6 +33,12 @@ pub struct Options {
     /// Take the lines that this shell command prints for dead letters, if the service keeps them in its database.
     #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) parked: Option<String>,
+    /// Put a proxy in front of the database or API whose address is in this environment variable, and strike at each step; may be repeated. Also takes NAME=VALUE and PORT:HOST:PORT.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) via: Vec<String>,
+    /// Put the URL of an HTTP server into this environment variable, compare the calls to it, and strike at each; may be repeated.
+    #[arg(long, value_name = "NAME", value_parser = variable_name)]
+    pub(crate) stub: Vec<String>,
     /// Run this shell command before each run, to empty the service's database.
     #[arg(long, value_name = "COMMAND", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) before_each: Option<String>,
@@ -168,6 +174,9 @@ impl Options {
             action if self.send.is_some() && !action.applies_to_producers() => {
                 Some("a consumer, and thus --input instead of --send")
             }
+            Action::Sweep(_) if self.via.is_empty() && self.stub.is_empty() => {
+                Some("--via or --stub")
+            }
             Action::DatabaseAway if self.database_down.is_none() => {
                 Some("--database-down and --database-up")
             }
@@ -201,11 +210,14 @@ impl Options {
         let skipped = Vec::from_iter(skipped.map(|it| it.id));
         let is_consumer = self.send.is_none();
         let gaps = [
-            Some("calls to other systems".to_owned()),
-            (!is_consumer && self.results.is_empty())
+            Some(match self.via.is_empty() && self.stub.is_empty() {
+                true => "calls to other systems (--via, --stub)".to_owned(),
+                false => "calls that pass no proxy or stub".to_owned(),
+            }),
+            ((!is_consumer || !self.via.is_empty()) && self.results.is_empty())
                 .then(|| "rows in a database (--results)".to_owned()),
             (!is_consumer).then(|| "concurrent requests".to_owned()),
-            (!self.results.is_empty() && self.database_down.is_none())
+            (!self.results.is_empty() && self.database_down.is_none() && self.via.is_empty())
                 .then(|| "a database outage (--database-down)".to_owned()),
             self.why_one_instance()
                 .filter(|_| is_consumer)

@@ -213,12 +213,17 @@ impl Launcher {
             .collect()
     }
 
-    /// Starts the instance of the service with this index.
-    pub fn start(&mut self, options: &Options, index: usize) -> Result<Processes, Error> {
+    /// Starts the instance of the service with this index. Only the service gets the variables of the proxies.
+    pub fn start(
+        &mut self,
+        options: &Options,
+        index: usize,
+        proxies: &[(String, String)],
+    ) -> Result<Processes, Error> {
         if index == self.logs.len() {
             self.add_instance()?;
         }
-        let mut variables = self.variables(index);
+        let mut variables = [&self.variables(index), proxies].concat();
         if index > 0 {
             // Services take ids from the host's name, and some bind it.
             let is_taken = std::env::var("HOSTNAME").is_ok_and(|it| it == "localhost");

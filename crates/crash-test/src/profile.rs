@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use ottla_types::{SortedMap, SortedSet};
 
+use crate::steps::{Idle, Step};
+
 /// A service may be silent for this long in its first run. Kafka Streams commits every 30 seconds.
 pub const LONGEST_SILENCE: Duration = Duration::from_secs(40);
 /// A process that lives is called stuck only after this time, because it may be waiting to retry.
@@ -50,6 +52,12 @@ pub struct Profile {
     pub read_uncommitted: SortedSet<String>,
     /// A group from which it has dropped out, and the `max.poll.interval.ms` that it has exceeded.
     pub late_poll: Option<(String, i64)>,
+    /// The steps that its input takes through the proxies and stubs.
+    pub steps: Vec<Step>,
+    /// The number of its further steps, which are beyond the limit.
+    pub excess_steps: usize,
+    /// What it sends through them while it is idle.
+    pub idle: Idle,
     /// True for the second attempt at a fault that found no write after the first wave.
     pub skips_warm_up: bool,
     /// The longest time from its start until it has fetched.
@@ -73,7 +81,9 @@ impl Profile {
     /// Returns how long the results must be still after a fault before one is called lost.
     pub fn settle_after_fault(&self) -> Duration {
         match self.chosen_settle {
-            None if self.is_producer => self.settle().max(LEASE_SETTLE),
+            None if self.is_producer || self.idle.has_poller() && !self.written.is_empty() => {
+                self.settle().max(LEASE_SETTLE)
+            }
             _ => self.settle(),
         }
     }

@@ -29,6 +29,8 @@ pub enum Lane {
     Input,
     /// The instance with this index has sent a request.
     Instance(usize, Activity),
+    /// A statement has passed a proxy or reached a stub.
+    Steps,
     /// A committed offset has changed.
     Offsets,
 }
@@ -77,6 +79,18 @@ impl Timeline {
             self.thin_out();
             self.is_cut = true;
         }
+    }
+
+    /// Returns true if the service's latest write has come after its latest commit.
+    pub fn has_write_after_commit(&self) -> bool {
+        let latest = |activity| {
+            self.events
+                .iter()
+                .filter(|it| it.lane == Lane::Instance(0, activity))
+                .map(|it| it.time_ms)
+                .max()
+        };
+        latest(Activity::Write) > latest(Activity::Commit)
     }
 
     /// Drops the middle of the longest stretch without a note, because the notes mark the faults.

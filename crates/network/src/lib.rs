@@ -70,7 +70,7 @@ pub use self::frame::UNCOUNTED_BYTES;
 pub use self::http_client::{HttpClient, HttpError, read_response};
 pub use self::http_pool::{HttpPool, HttpPoolError, HttpPoolSettings, HttpProxy};
 pub use self::listener::{BindError, Listener, Serving, Shared, SocketSettings};
-pub use self::peer_gate::{RefusedPeer, is_local_client};
+pub use self::peer_gate::{RefusedPeer, is_container_bridge, is_local_client};
 pub use self::tls::TlsAcceptor;
 pub use self::tokens::TokenRefresher;
 pub use self::uninterrupted::uninterrupted;

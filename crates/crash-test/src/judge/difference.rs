@@ -41,6 +41,11 @@ impl Difference {
         self.missing.is_empty() && self.parked == 0
     }
 
+    /// Returns true if all forbidden duplicates are calls to a stub.
+    pub fn has_only_repeated_calls(&self) -> bool {
+        self.forbidden_duplicates.iter().all(|it| matches!(it.0, Source::Calls { .. }))
+    }
+
     /// Adds the difference of another run. A result that both have counts once.
     pub fn add(&mut self, mut other: Self) {
         for (own, others) in self.lists().into_iter().zip(other.lists()) {
@@ -227,7 +232,7 @@ impl Expected {
         for item in compared_items(self.mode, found) {
             match open.get_mut(&self.identity(&item.fields())) {
                 Some(count @ 1..) => *count -= 1,
-                Some(_) if rules.is_exactly_once || source.is_lines() => {
+                Some(_) if rules.is_exactly_once || source.forbids_duplicates() => {
                     difference.forbidden_duplicates.push((source.clone(), item.clone()));
                 }
                 Some(_) => difference.allowed_duplicates.push((source.clone(), item.clone())),

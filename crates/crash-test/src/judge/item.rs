@@ -67,15 +67,16 @@ impl Item {
         fields
     }
 
-    /// Returns the item without these fields of a JSON value. The paths are sorted.
+    /// Returns the item without these fields of a JSON value, and without its key if that is one of them. The paths are sorted.
     pub fn without(&self, paths: &[String]) -> Self {
+        let key = self.key.clone().filter(|_| !paths.iter().any(|it| it == "key"));
         let Some(mut json) =
             self.value.as_deref().filter(|_| !paths.is_empty()).and_then(structure)
         else {
-            return self.clone();
+            return Self { key, value: self.value.clone() };
         };
         remove("value", &mut json, paths);
-        Self { key: self.key.clone(), value: Some(json.to_string()) }
+        Self { key, value: Some(json.to_string()) }
     }
 
     /// Returns the [`Self::words`], and those of fields in base64, which is how Go and Jackson write bytes.

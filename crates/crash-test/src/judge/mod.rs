@@ -23,7 +23,8 @@ use self::item::{Fields, Item, name_of};
 use self::order::Order;
 use self::requests::Model;
 pub use self::requests::{BLOCK, Incomplete, Request};
-use self::stable_fields::{Selection, hash_of, is_serial, last_name};
+pub use self::stable_fields::hash_of;
+use self::stable_fields::{Selection, is_serial, last_name};
 
 /// A smaller number that differs between runs is taken for a count or a sum, and a larger one for a time or an id.
 const SMALL_NUMBER: f64 = 1e9;
@@ -37,6 +38,13 @@ pub enum Source {
     Lines(usize),
     /// The output of `--parked`.
     Parked,
+    /// The calls that a stub has got.
+    Calls {
+        /// The stub's variable.
+        stub: String,
+        /// True for the calls with an idempotency key. Each key counts once.
+        has_keys: bool,
+    },
 }
 
 impl Source {
@@ -44,12 +52,26 @@ impl Source {
     pub fn is_lines(&self) -> bool {
         matches!(self, Self::Lines(_))
     }
+
+    /// Returns what a message calls one of its results.
+    pub fn noun(&self) -> &'static str {
+        match self {
+            Self::Topic(_) => "record",
+            Self::Lines(_) | Self::Parked => "row",
+            Self::Calls { .. } => "call",
+        }
+    }
+
+    /// Returns true if a service can avoid duplicates here without Kafka's transactions.
+    fn forbids_duplicates(&self) -> bool {
+        matches!(self, Self::Lines(_) | Self::Calls { has_keys: true, .. })
+    }
 }
 
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Topic(name) => f.write_str(name),
+            Self::Topic(name) | Self::Calls { stub: name, .. } => f.write_str(name),
             Self::Lines(0) => f.write_str("--results"),
             Self::Lines(index) => write!(f, "--results #{}", index + 1),
             Self::Parked => f.write_str("--parked"),
@@ -151,6 +173,7 @@ impl Expectation {
             let items = runs.map(|run| run.get(source).map_or(&[][..], Vec::as_slice));
             let mut expected = Expected::learn(source, items, context)?;
             if expected.mode == Mode::All
+                && matches!(source, Source::Topic(_))
                 && expected.fields.compared.iter().any(|it| it.starts_with("key"))
             {
                 expected.order = Order::learn(&expected, items, context);
@@ -257,6 +280,9 @@ impl Expected {
             let advice = match source {
                 Source::Lines(_) | Source::Parked => {
                     "Check that --before-each resets everything, and that the query's result depends only on the input."
+                }
+                Source::Calls { .. } => {
+                    "The calls must depend only on the input. If the service keeps state, delete that with --before-each."
                 }
                 Source::Topic(_) => {
                     "If the topic does not depend only on the input, leave it out with --ignore-topic. If the service keeps state on disk, delete that with --before-each."

@@ -3,13 +3,16 @@
 //! The expectation has the results of one request, and each other request is compared with that. A result belongs
 //! to the request whose number it has, or else to the request of a result with which it shares an id.
 
-use ottla_types::{SortedMap, SortedSet};
+use ottla_types::{Sort as _, SortedMap, SortedSet};
 
 use super::item::{Fields, Item};
 use super::{Context, Difference, Expectation, Expected, Mode, Results, Rules, Source};
 
 /// A crash test takes its numbers from one block of this size. They have nine digits, so no other value looks like one.
 pub const BLOCK: u32 = 100_000;
+
+/// A value of this length is not the same in two results by chance.
+const LONG_ID: usize = 16;
 
 /// A request is one run of `--send` that has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +90,23 @@ impl<'r> Ledger<'r> {
         }
     }
 
+    /// Gives a request to each dead letter that has an id of another result. No run without faults has shown where.
+    fn follow_dead_letters(&mut self, links: &[Link], is_dead_letter: &dyn Fn(&Source) -> bool) {
+        let mut ids = SortedMap::new();
+        for path in self.paths(true) {
+            let is_linked = links.iter().any(|it| it.to == path);
+            let owners = self.owners(&path).into_iter();
+            ids.extend(owners.filter(|it| it.1.is_some() && (is_linked || it.0.len() >= LONG_ID)));
+        }
+        for (.., fields, owner) in
+            self.0.iter_mut().filter(|it| it.3.is_none() && is_dead_letter(it.0))
+        {
+            let longest =
+                fields.values().filter(|it| ids.contains_key(*it)).max_by_key(|it| it.len());
+            *owner = longest.and_then(|it| ids[it]);
+        }
+    }
+
     /// Returns true if a link would give each successful request one more result.
     fn confirms(&self, link: &Link, requests: &[Request]) -> bool {
         let owners = self.owners(&link.to);
@@ -135,7 +155,7 @@ fn number_in(item: &Item, newest: u32) -> Option<u32> {
         for (start, width) in [(block.to_string(), 1), (in_hexadecimal(block), 2)] {
             for (at, _) in text.match_indices(&start) {
                 let end = at + width * length;
-                let Some(digits) = text.get(at..end) else { continue };
+                let Some(digits) = text.get(at..end).filter(|it| it.is_ascii()) else { continue };
                 let number =
                     String::from_iter(digits.chars().skip(width - 1).step_by(width)).parse::<u32>();
                 let is_digit = |it: char| it.is_ascii_digit();
@@ -209,7 +229,8 @@ impl Expectation {
     /// Compares a run with the expectation. A request that has failed may also have no results at all.
     pub fn compare_run(&self, sample: Sample<'_>, rules: Rules) -> Difference {
         let Some(model) = &self.model else { return self.compare(sample.0, rules) };
-        let (ledger, mut total) = (Ledger::of(sample, &model.links), Difference::default());
+        let (mut ledger, mut total) = (Ledger::of(sample, &model.links), Difference::default());
+        ledger.follow_dead_letters(&model.links, &|it| !self.sources.contains_key(it));
         for request in sample.1 {
             let results = ledger.results_of(request.number, model.number);
             if request.has_succeeded || results.keys().any(|it| self.sources.contains_key(it)) {
@@ -249,8 +270,7 @@ impl Expectation {
             // A dead letter stands for the events. The rows must be there, but can say that the request is parked.
             let has_rows = |source: &Source| count(source) == self.sources[source].items.len();
             difference.unexpected.retain(|it| !it.0.is_lines() || !has_rows(&it.0));
-            difference.parked =
-                difference.missing.extract_if(.., |it| !it.0.is_lines() || has_rows(&it.0)).count();
+            difference.missing.retain(|it| it.0.is_lines() && !has_rows(&it.0));
         }
         if let Some((lacks, _)) =
             difference.missing.first().filter(|_| difference.unexpected.is_empty())
@@ -291,7 +311,11 @@ impl Expected {
         } else if count == 0 {
             return Err(format!(
                 "No result in {source} has the number of its request, or an id of a result that has. Put {{id}} where the service stores it.{}",
-                if source.is_lines() { "" } else { " To leave out a topic, use --ignore-topic." }
+                if let Source::Topic(_) = source {
+                    " To leave out a topic, use --ignore-topic."
+                } else {
+                    ""
+                }
             ));
         }
         let with_header = |results| Vec::from_iter(header.iter().cloned().chain(items(results)));
@@ -304,7 +328,7 @@ impl Expected {
             own.varying.extend(own.compared.extract_if(.., |it| !other.compared.contains(it)));
             own.optional.retain(|it| other.optional.contains(it) || other.compared.contains(it));
         }
-        ottla_types::Sort::order(&mut expected.fields.varying[..]);
+        expected.fields.varying.order();
         expected.items.drain(..usize::from(header.is_some()));
         Ok(expected)
     }
@@ -406,6 +430,18 @@ mod tests {
             results
                 .insert(Source::Parked, Item::of_output(&format!("7|{}|refused", FIRST + parked)));
             let difference = learned(0, &dice).compare_run((&results, &requests), Rules::default());
+            assert_eq!(Outcome::of(&difference), outcome);
+        }
+    }
+
+    #[test]
+    fn a_dead_letter_without_a_number_is_known_by_the_id_of_its_row() {
+        let dice = Random::from_seed(1);
+        let (mut results, requests) = run(1, FIRST + 40, &[WHOLE, (true, true, 0)], &dice);
+        for (row, outcome) in [(0, Outcome::Lost), (1, Outcome::Ok)] {
+            let id = &results[&Source::Lines(0)][row].fields()["value#001"];
+            results.insert(Source::Parked, Item::of_output(&json!({ "order": id }).to_string()));
+            let difference = learned(1, &dice).compare_run((&results, &requests), Rules::default());
             assert_eq!(Outcome::of(&difference), outcome);
         }
     }

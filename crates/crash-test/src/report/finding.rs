@@ -88,6 +88,8 @@ pub struct KeptRun {
 pub struct Finding {
     /// The fault.
     pub fault: &'static Fault,
+    /// The name of its row, which has the step if the fault has a row for each.
+    pub name: String,
     /// Its outcome.
     pub outcome: Outcome,
     /// A few words that follow the outcome in the table, or nothing.
@@ -118,6 +120,7 @@ impl Finding {
         let outcome = Outcome::NotJudged;
         Self {
             fault,
+            name: fault.name.to_owned(),
             outcome,
             detail,
             is_accepted,
@@ -155,8 +158,8 @@ impl Finding {
             Vec::from_iter(counts.iter().filter(|it| it.0 > 0).map(|it| counted(it.0, it.1)))
         };
         let results = |items: &[(Source, Item)]| {
-            let lines = items.iter().filter(|it| it.0.is_lines()).count();
-            counts(&[(items.len() - lines, "record"), (lines, "line")]).join(" and ")
+            let count = |noun| (items.iter().filter(|it| it.0.noun() == noun).count(), noun);
+            counts(&["record", "row", "call"].map(count)).join(" and ")
         };
         let keys = counted(difference.out_of_order.len(), "key");
         let mut text = match self.outcome {
@@ -179,6 +182,14 @@ impl Finding {
             }
             Outcome::Lost => format!("LOST {}", results(&difference.missing)),
             Outcome::Wrong => format!("WRONG values in {}", results(&difference.unexpected)),
+            Outcome::Duplicated if difference.has_only_repeated_calls() => {
+                match difference.forbidden_duplicates.first() {
+                    Some((Source::Calls { has_keys: true, .. }, _)) => {
+                        "CALLED TWICE, with different idempotency keys".to_owned()
+                    }
+                    _ => "CALLED TWICE, without an idempotency key".to_owned(),
+                }
+            }
             Outcome::Duplicated => {
                 format!("DUPLICATED {}", results(&difference.forbidden_duplicates))
             }
@@ -205,6 +216,7 @@ impl Finding {
 fn headline(Incomplete { request, has, lacks }: &Incomplete) -> String {
     let words = |source: &Source| match source {
         Source::Topic(topic) => ("EVENT", topic.clone()),
+        Source::Calls { stub, .. } => ("CALL", stub.clone()),
         Source::Lines(0) => ("ROW", "the database".to_owned()),
         Source::Lines(_) | Source::Parked => ("ROW", source.to_string()),
     };

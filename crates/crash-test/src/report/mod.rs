@@ -11,11 +11,12 @@ use serde_json::{Value, json};
 
 pub use self::finding::{Finding, KeptRun, Outcome};
 pub use self::page::html;
+use crate::faults::Strike;
 use crate::judge::{Expectation, Mode, Source, listed};
 use crate::options::{quoted, repeating};
 use crate::profile::Profile;
 
-/// This is the width of the table's first column.
+/// This is the least width of the table's first column.
 const NAME_WIDTH: usize = 28;
 /// With a longer delay, a test spends most of its time waiting for commits.
 const SLOW_COMMITS: Duration = Duration::from_secs(3);
@@ -26,8 +27,10 @@ pub fn counted(count: usize, noun: &str) -> String {
 }
 
 /// Returns a line of the table.
-pub fn row(name: &str, result: &str) -> String {
-    format!("{name:NAME_WIDTH$} {result}\n")
+pub fn row(name: &str, result: &str, profile: &Profile) -> String {
+    let titles = profile.steps.iter().map(|it| Strike::Hold.title(&it.name).chars().count());
+    let width = titles.fold(NAME_WIDTH, usize::max);
+    format!("{name:width$} {result}\n")
 }
 
 /// Returns the lines above the table. `input` is the number of records with their topics.
@@ -35,7 +38,10 @@ pub fn introduction(input: &str, expectation: &Expectation, profile: &Profile) -
     let results =
         expectation.sources.iter().map(|(source, expected)| match (source, expected.mode) {
             (Source::Lines(_) | Source::Parked, _) => {
-                format!("{} of {source}", counted(expected.items.len(), "line"))
+                format!("{} of {source}", counted(expected.items.len(), "row"))
+            }
+            (Source::Calls { .. }, _) => {
+                format!("{} to {source}", counted(expected.items.len(), "call"))
             }
             (_, Mode::All) => format!("{} in {source}", counted(expected.items.len(), "record")),
             (_, Mode::Last) => {
@@ -46,6 +52,12 @@ pub fn introduction(input: &str, expectation: &Expectation, profile: &Profile) -
         "Without faults, the service turns {input} into {}.\n",
         Vec::from_iter(results).join(" and ")
     );
+    if !profile.steps.is_empty() {
+        let unit = if profile.is_producer { "request" } else { "record" };
+        let names = Vec::from_iter(profile.steps.iter().map(|it| &*it.name)).join(", ");
+        let _ =
+            writeln!(text, "Each {unit} takes {}: {names}.", counted(profile.steps.len(), "step"));
+    }
     let varying = expectation.varying_fields();
     if !varying.is_empty() {
         let _ =
@@ -128,7 +140,7 @@ impl Report {
         if let Some(obstacle) = &self.obstacle {
             Some(obstacle.reason.clone())
         } else if let Some(first) = open.first() {
-            let names = Vec::from_iter(open.iter().map(|it| it.fault.id)).join(", ");
+            let names = ids(open.iter().copied());
             let reason = first.evidence.first().and_then(|it| it.split_inclusive(". ").next());
             Some(
                 format!("There is no verdict for {names}. {}", reason.unwrap_or_default())
@@ -158,12 +170,10 @@ impl Report {
     /// Returns all that a pass says nothing about.
     fn not_covered(&self) -> Vec<String> {
         let accepted = self.findings.iter().filter(|it| it.is_accepted && !it.outcome.is_fine());
-        let accepted = Vec::from_iter(accepted.map(|it| it.fault.id));
+        let accepted = ids(accepted);
         let mut gaps = self.gaps.clone();
         gaps.extend(self.findings.iter().flat_map(|it| it.gaps.iter().cloned()));
-        gaps.extend(
-            accepted.first().map(|_| format!("accepted failures ({})", accepted.join(", "))),
-        );
+        gaps.extend((!accepted.is_empty()).then(|| format!("accepted failures ({accepted})")));
         gaps
     }
 
@@ -219,7 +229,7 @@ impl Report {
     pub fn details(&self, arguments: &[String]) -> String {
         let mut text = String::new();
         for finding in self.findings.iter().filter(|it| !it.outcome.is_fine()) {
-            let _ = write!(text, "\n{}: {}\n", finding.fault.name, finding.evidence.join("\n  "));
+            let _ = write!(text, "\n{}: {}\n", finding.name, finding.evidence.join("\n  "));
             text += &last_lines(&finding.last_lines);
             if !finding.fix.is_empty() {
                 let _ = writeln!(text, "  {}", finding.fix);
@@ -257,6 +267,7 @@ impl Report {
             let reason = (finding.outcome == Outcome::NotApplicable).then_some(&finding.detail);
             json!({
                 "id": finding.fault.id,
+                "name": finding.name,
                 "result": finding.outcome.id(),
                 "summary": finding.summary(),
                 "accepted": finding.is_accepted,
@@ -289,6 +300,13 @@ impl Report {
             "faults": Vec::from_iter(faults),
         })
     }
+}
+
+/// Lists the faults of some findings, each once.
+fn ids<'f>(findings: impl Iterator<Item = &'f Finding>) -> String {
+    let mut ids = Vec::from_iter(findings.map(|it| it.fault.id));
+    ids.dedup();
+    ids.join(", ")
 }
 
 fn last_lines(lines: &[String]) -> String {

@@ -40,31 +40,30 @@ pub fn html(report: &Report, arguments: &[String]) -> String {
         let _ = writeln!(page, "<p>{}</p>", escaped(line));
     }
     page += "<table>\n<tr><th>Fault<th>Result\n";
-    for finding in &report.findings {
-        let (Finding { fault, outcome, .. }, summary) = (finding, escaped(&finding.summary()));
-        let _ = match outcome.is_fine() {
-            true => writeln!(page, "<tr><td>{}<td>{summary}", fault.name),
+    for (index, finding) in report.findings.iter().enumerate() {
+        let (name, summary) = (escaped(&finding.name), escaped(&finding.summary()));
+        let _ = match finding.outcome.is_fine() {
+            true => writeln!(page, "<tr><td>{name}<td>{summary}"),
             false => writeln!(
                 page,
-                "<tr><td><a href=\"#{}\">{}</a><td class=\"failed\">{summary}",
-                fault.id, fault.name
+                "<tr><td><a href=\"#row-{index}\">{name}</a><td class=\"failed\">{summary}"
             ),
         };
     }
     page += "</table>\n";
-    for finding in report.findings.iter().filter(|it| !it.outcome.is_fine()) {
-        section(finding, arguments, &mut page);
+    for (index, finding) in report.findings.iter().enumerate().filter(|it| !it.1.outcome.is_fine())
+    {
+        section(index, finding, arguments, &mut page);
     }
     page + "</html>\n"
 }
 
-fn section(finding: &Finding, arguments: &[String], page: &mut String) {
+fn section(index: usize, finding: &Finding, arguments: &[String], page: &mut String) {
     let Finding { fault, difference, .. } = finding;
     let _ = writeln!(
         page,
-        "<section id=\"{}\">\n<h2>{}: <span class=\"failed\">{}</span></h2>",
-        fault.id,
-        fault.name,
+        "<section id=\"row-{index}\">\n<h2>{}: <span class=\"failed\">{}</span></h2>",
+        escaped(&finding.name),
         escaped(&finding.summary())
     );
     for sentence in &finding.evidence {
@@ -105,6 +104,7 @@ fn style(lane: Lane) -> (String, &'static str) {
     let (instance, name) = match lane {
         Lane::Note => return ("Crash test".to_owned(), "note"),
         Lane::Input => return ("Input".to_owned(), "input"),
+        Lane::Steps => return ("Steps".to_owned(), "steps"),
         Lane::Offsets => return ("Committed offsets".to_owned(), "commits"),
         Lane::Instance(instance, Activity::Fetch) => (instance, "fetches"),
         Lane::Instance(instance, Activity::Write) => (instance, "writes"),

@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use ottla_system::sys::clock::wall_now;
 
+use super::sender::REQUESTS_PER_WAVE;
 use super::supervisor::FIRST;
 use super::{LinesGuard, Run};
 use crate::Error;
 use crate::input::WAVES;
 use crate::judge::{Context, Expectation, Request, Results, Source, looks_like_dead_letters};
-use crate::profile::LONGEST_SILENCE;
+use crate::profile::{LONGEST_SILENCE, Profile};
+use crate::steps::{self, Seen};
 
 /// The second run feeds this many records one at a time, and waits this long at most for each to be fetched.
 const SINGLE_RECORDS: usize = 40;
@@ -22,14 +24,31 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// A request that arrives this long after the kill, within the second time, comes from a process that has survived.
 const SURVIVAL: (i64, Duration) = (200, Duration::from_millis(1200));
 
+/// The service's statements count as idle ones from this time after its last result or commit.
+const IDLE_AFTER: Duration = Duration::from_millis(1500);
+/// A poller gets the time to take its steps for this many single records or requests.
+const PACED_UNITS: usize = 4;
+
+/// This is what the first run has shown.
+pub struct Baseline {
+    results: Results,
+    requests: Vec<Request>,
+    seen: Vec<Seen>,
+}
+
 impl Run<'_> {
-    /// Feeds all input at once, and returns the results and a producer's requests.
-    pub fn first_baseline(
-        &mut self,
-        guard: &mut LinesGuard,
-    ) -> Result<(Results, Vec<Request>), Error> {
+    /// Feeds all input at once, and returns what the service has done with it.
+    pub fn first_baseline(&mut self, guard: &mut LinesGuard) -> Result<Baseline, Error> {
+        self.feed_at_once(guard).map_err(|error| match (error, self.proxies.why_unusable()) {
+            (Error::Unjudged(_), Some(reason)) => Error::Unjudged(reason),
+            (error, _) => error,
+        })
+    }
+
+    fn feed_at_once(&mut self, guard: &mut LinesGuard) -> Result<Baseline, Error> {
         self.supervisor.is_faultless = true;
         self.begin(guard, Duration::from_millis(500))?;
+        self.seen.clear();
         let at_start = self.watch.records.clone();
         match self.profile.is_producer {
             true => self.feed_waves_before(WAVES)?,
@@ -40,24 +59,33 @@ impl Run<'_> {
         let unrelated =
             self.watch.records.take_where(|topic, items| at_start.get(topic) == Some(items));
         self.profile.unrelated = unrelated.into_iter().map(|(topic, _)| topic).collect();
-        if let Some(reason) = self.why_no_results() {
+        if let Some(dependency) = self.proxies.unused() {
+            return Err(Error::Unjudged(format!(
+                "The service never connected to {}. Check that it takes the address from there, and that no file such as .env overrides it. A container needs --network host.",
+                dependency.option()
+            )));
+        } else if let Some(reason) = self.why_no_results() {
             return Err(Error::Unjudged(reason));
         }
+        let idle_for =
+            self.since(self.times.progress.max(self.times.result)).saturating_sub(IDLE_AFTER);
+        let idle_since = wall_now().0 - idle_for.as_millis() as i64;
+        self.profile.idle.add(self.seen.iter().filter(|it| it.time_ms > idle_since));
         // Each request has a new number, so no earlier result can stand in for one of its own.
         if !self.profile.is_producer {
             guard.remember(&self.lines);
         }
         self.learn();
-        let results = self.results();
+        let (results, requests) = (self.results(), self.sender.requests.clone());
         self.check_kill()?;
-        Ok((results, self.sender.requests.clone()))
+        Ok(Baseline { results, requests, seen: std::mem::take(&mut self.seen) })
     }
 
     /// Feeds the input one record at a time, and returns what both runs have in common.
     pub fn second_baseline(
         &mut self,
         guard: &mut LinesGuard,
-        (first, requests): &(Results, Vec<Request>),
+        Baseline { results: first, requests, seen }: &Baseline,
         context: &Context,
     ) -> Result<Expectation, Error> {
         self.supervisor.is_faultless = true;
@@ -66,22 +94,7 @@ impl Run<'_> {
         (self.profile.member_of, self.profile.committed, self.watch.committers) =
             Default::default();
         self.begin(guard, Duration::from_millis(500))?;
-        let records = self.setting.input.interleaved();
-        let (singles, rest) = records.split_at(records.len().min(SINGLE_RECORDS));
-        for (index, record) in singles.iter().enumerate() {
-            self.feed(&[record])?;
-            self.tick()?;
-            self.linger(FETCH_TIMEOUT, &|run| run.is_fetched())?;
-            // An aggregation that writes only when it commits must do so more often than in the first run.
-            if index == singles.len() / 2 && earlier.commits_to_end {
-                self.wait(earlier.patience(), &mut |run| Ok(run.is_committed()))?;
-            }
-        }
-        if !rest.is_empty() {
-            self.feed(rest)?;
-        } else if self.profile.is_producer {
-            self.feed_waves_before(WAVES)?;
-        }
+        let units = self.feed_singly(&earlier)?;
         let groups = |run: &Self| {
             Vec::from_iter(run.watch.member_of.iter().chain(&run.watch.committers).cloned())
         };
@@ -112,7 +125,44 @@ impl Run<'_> {
         self.profile.member_of.retain(|it| earlier.member_of.contains(it));
         self.profile.committed.retain(|it| earlier.committed.contains(it));
         self.profile.commits_to_end &= earlier.commits_to_end;
-        learn(self).map_err(Error::Unjudged)
+        let expectation = learn(self).map_err(Error::Unjudged)?;
+        let names = Vec::from_iter(self.setting.dependencies.iter().map(|it| it.name.clone()));
+        (self.profile.steps, self.profile.excess_steps) =
+            steps::learn([seen, &self.seen], units, &self.profile.idle, &names);
+        if self.profile.steps.is_empty() && !names.is_empty() {
+            return Err(Error::Unjudged(format!(
+                "The service connects to {}, but its input causes no statement or call there.",
+                names.join(" and ")
+            )));
+        }
+        Ok(expectation)
+    }
+
+    /// Feeds one record or request after the other, and returns their number. `earlier` is the first run's profile.
+    fn feed_singly(&mut self, earlier: &Profile) -> Result<usize, Error> {
+        let records = self.setting.input.interleaved();
+        let (singles, rest) = records.split_at(records.len().min(SINGLE_RECORDS));
+        let count = if earlier.is_producer { WAVES * REQUESTS_PER_WAVE } else { singles.len() };
+        for index in 0..count {
+            if index <= PACED_UNITS && earlier.idle.has_poller() {
+                self.await_quiet()?;
+            }
+            if index == 0 {
+                self.read_traffic()?;
+                self.seen.clear();
+            }
+            self.feed_unit(singles.get(index).copied())?;
+            self.tick()?;
+            self.linger(FETCH_TIMEOUT, &|run| run.is_fetched())?;
+            // An aggregation that writes only when it commits must do so more often than in the first run.
+            if index == count / 2 && earlier.commits_to_end {
+                self.wait(earlier.patience(), &mut |run| Ok(run.is_committed()))?;
+            }
+        }
+        if !rest.is_empty() {
+            self.feed(rest)?;
+        }
+        Ok(count + rest.len())
     }
 
     /// Notes the settings that the service's requests have shown. They can explain why a run has no result.
@@ -208,7 +258,7 @@ impl Run<'_> {
                 self.why_not_reading()
             };
             Some(format!("The requests have succeeded, but the service wrote to no topic. {cause}"))
-        } else if commands == 0 && self.watch.records.is_empty() {
+        } else if commands == 0 && self.watch.records.is_empty() && self.calls.is_empty() {
             Some("The service gave no results: it wrote to no topic. If it writes to a database, print the rows with --results, and delete them with --before-each.".to_owned())
         } else {
             None

@@ -11,33 +11,48 @@ use crate::input::WAVES;
 use crate::judge::{Difference, Expectation, Rules};
 use crate::profile::LONGEST_BACKOFF;
 use crate::report::{Finding, Outcome};
+use crate::steps::Step;
 
 /// Complete results must be still for this long, because a duplicate can follow at once.
 const STILL: Duration = Duration::from_millis(150);
 /// After a fault, the service gets this long besides its startup to read again, before the last wave comes anyway.
 const RECOVERY: Duration = Duration::from_secs(10);
 
+/// The target is what one run of a fault does, and where.
+#[derive(Clone, Copy)]
+pub struct Target<'t> {
+    /// This is the fault's own action, or one that shows whether the fault is to blame.
+    pub action: Action,
+    /// The topic that the run is about, if the fault has a run for each.
+    pub topic: Option<&'t str>,
+    /// The steps that a sweep strikes at.
+    pub steps: &'t [Step],
+}
+
 impl Run<'_> {
-    /// Runs the service with an action of a fault, and judges its results. `topic` is the one that the run is about.
+    /// Runs the service with an action of a fault, and judges its results.
     pub fn with_fault(
         &mut self,
         fault: &'static Fault,
-        (action, topic): (Action, Option<&str>),
+        Target { action, topic, steps }: Target<'_>,
         guard: &mut LinesGuard,
         expectation: &Expectation,
     ) -> Result<Finding, Error> {
         self.begin(guard, Duration::from_millis(100))?;
-        let Some(blow) = self.inject(action, topic)? else { return Err(self.missed(action)) };
-        self.has_fired = true;
-        self.await_reading()?;
-        // A service that commits these records has passed over any that are missing, and is not just stuck.
-        self.feed_waves_before(WAVES)?;
         let rules = Rules {
             is_exactly_once: self.profile.is_exactly_once() || action == Action::RepeatInput,
             has_bad_record: matches!(action, Action::Insert(_)),
         };
+        let blow = match action {
+            Action::Sweep(strike) => self.sweep(strike, steps, expectation, rules)?,
+            _ => self.inject(action, topic)?.ok_or_else(|| self.missed(action))?,
+        };
+        self.has_fired = true;
+        self.await_reading()?;
+        // A service that commits these records has passed over any that are missing, and is not just stuck.
+        self.feed_waves_before(WAVES)?;
         let (difference, is_stuck) = self.await_end(expectation, rules, true)?;
-        let mut outcome = match Outcome::of(&difference) {
+        let outcome = match Outcome::of(&difference) {
             _ if is_stuck => Outcome::StuckForGood,
             Outcome::Ok if self.is_zombie_stuck => Outcome::StuckUntilRestarted,
             Outcome::Ok if self.setting.options.ordered && !difference.out_of_order.is_empty() => {
@@ -57,34 +72,15 @@ impl Run<'_> {
         if action == Action::RunTwo && outcome != Outcome::Ok {
             self.check_twins(&difference)?;
         }
-        let (mut evidence, mut fix) = self.explain(fault, &blow, outcome, &difference, expectation);
+        let (evidence, fix) = self.explain(fault, &blow, outcome, &difference, expectation);
         let last_lines =
             if is_stuck || self.is_zombie_stuck { self.last_lines() } else { Vec::new() };
-        // Some producers publish their pending events only when they start.
-        let may_be_stuck = is_stuck || self.profile.is_producer && outcome == Outcome::Lost;
-        if may_be_stuck && !self.supervisor.keeps_exiting() {
-            self.kill_instance(FIRST)?;
-            self.note(&format!(
-                "Killed the {}, to see whether a restart helps.",
-                self.supervisor.name(FIRST)
-            ));
-            self.restart()?;
-            let (after, stays_stuck) = self.await_end(expectation, rules, false)?;
-            if !stays_stuck && (is_stuck || after.missing.is_empty()) {
-                outcome = Outcome::StuckUntilRestarted;
-                if !is_stuck {
-                    evidence
-                        .push("The missing results came only after another restart.".to_owned());
-                    fix = KEEP_RELAYING.to_owned();
-                }
-            }
-        }
         let detail = blow
             .lasted
             .map(|it| format!("errors for {:.1} s", it.as_secs_f64()))
             .unwrap_or_default();
         let gaps = std::mem::take(&mut self.gaps);
-        Ok(Finding {
+        let mut finding = Finding {
             outcome,
             difference,
             evidence,
@@ -93,7 +89,38 @@ impl Run<'_> {
             detail,
             gaps,
             ..Finding::of(fault)
-        })
+        };
+        // Some producers publish their pending events only when they start.
+        let may_be_stuck = is_stuck || self.profile.is_producer && outcome == Outcome::Lost;
+        if may_be_stuck && !self.supervisor.keeps_exiting() {
+            self.try_restart(&mut finding, expectation, rules)?;
+        }
+        Ok(finding)
+    }
+
+    /// Restarts the service once more, and changes the finding if that helps.
+    fn try_restart(
+        &mut self,
+        finding: &mut Finding,
+        expectation: &Expectation,
+        rules: Rules,
+    ) -> Result<(), Error> {
+        let last_lines = self.last_lines();
+        self.kill_instance(FIRST)?;
+        self.note(&format!(
+            "Killed the {}, to see whether a restart helps.",
+            self.supervisor.name(FIRST)
+        ));
+        self.restart()?;
+        let (difference, is_stuck) = self.await_end(expectation, rules, false)?;
+        if is_stuck || finding.outcome == Outcome::Lost && !difference.missing.is_empty() {
+            return Ok(());
+        } else if finding.outcome == Outcome::Lost {
+            finding.evidence.push("It came only after another restart.".to_owned());
+            (finding.fix, finding.last_lines) = (KEEP_RELAYING.to_owned(), last_lines);
+        }
+        finding.outcome = Outcome::StuckUntilRestarted;
+        Ok(())
     }
 
     /// Gives the service some time to read again after a fault.
@@ -144,7 +171,7 @@ impl Run<'_> {
     ///
     /// Complete results end the wait early. A missing one is called lost only after the full wait, which allows for
     /// long backoffs and leases if `is_patient`.
-    fn await_end(
+    pub(super) fn await_end(
         &mut self,
         expectation: &Expectation,
         rules: Rules,

@@ -6,7 +6,8 @@ use std::time::Duration;
 use ottla_types::{Sort as _, TopicPartition};
 
 use super::Run;
-use crate::faults::{Action, BadRecord, Effect, Fault, Moment};
+use super::sweep::OUTAGE;
+use crate::faults::{Action, BadRecord, Effect, Fault, Moment, Strike};
 use crate::judge::{Difference, Expectation, Source, listed};
 use crate::report::{Outcome, counted};
 use crate::watch::Commits;
@@ -36,6 +37,7 @@ const WRITE_ONCE: &str = "A write that has got no response may have succeeded. B
 /// This is the fix for a producer whose events come only after a restart.
 pub const KEEP_RELAYING: &str =
     "Let the relay survive errors, and retry the pending events while the service runs.";
+const KEEP_KEYS: &str = "Send an Idempotency-Key with each call, and derive it from an id in the input, so that a repeated call has the same one.";
 const KEEP_ORDER: &str = "Finish each record of a key before the next one, also when it has to be retried, and set enable.idempotence=true.";
 
 /// A producer or a static member gets these errors when another one has taken its id.
@@ -90,6 +92,7 @@ impl Run<'_> {
             _ if is_stuck && self.retries_commits() => DO_NOT_RETRY_COMMITS,
             _ if is_stuck && self.is_zombie_stuck => REJOIN,
             _ if is_stuck => DO_NOT_HANG,
+            (Outcome::Duplicated, _) if difference.has_only_repeated_calls() => KEEP_KEYS,
             _ if self.profile.is_producer => fix_for_producer(difference, unacknowledged.is_some()),
             (_, Action::RetryFirstWrite | Action::RepeatInput) => fault.fix,
             (Outcome::OutOfOrder, _) => KEEP_ORDER,
@@ -144,7 +147,7 @@ impl Run<'_> {
                 "The service wrote {letters}, but none has the input record of a missing result."
             ));
         }
-        if self.profile.is_producer {
+        if self.profile.is_producer || self.profile.idle.has_poller() {
             let seconds = self.profile.settle_after_fault().as_secs_f64().round();
             sentences.push(format!(
                 "It did not come within {seconds} s. If the service retries later, raise --settle."
@@ -169,9 +172,11 @@ impl Run<'_> {
             _ if self.profile.commits_in_transactions && has_failed_transaction => {
                 REWIND.to_owned()
             }
-            Action::Insert(_) | Action::FeedAhead { .. } | Action::Scale | Action::RunTwo => {
-                fault.fix.to_owned()
-            }
+            Action::Insert(_)
+            | Action::FeedAhead { .. }
+            | Action::Scale
+            | Action::RunTwo
+            | Action::Sweep(Strike::KillAfter) => fault.fix.to_owned(),
             _ if self.profile.may_auto_commit() => format!("{} {NO_AUTO_COMMIT}", fault.fix),
             _ => fault.fix.to_owned(),
         }
@@ -242,6 +247,14 @@ impl Run<'_> {
             (Action::BrokerAway, _) => format!("The broker was unavailable for a second.{went_on}"),
             (Action::DatabaseAway, Some(commit)) => format!("{commit} while the database was away."),
             (Action::DatabaseAway, None) => format!("The database was away for a few seconds.{went_on}"),
+            (Action::Sweep(_), _) if self.struck == 0 => "The service failed before the fault had struck.".to_owned(),
+            (Action::Sweep(Strike::KillAfter), _) => "The step was carried out, and the service was killed before it got the response.".to_owned(),
+            (Action::Sweep(Strike::CutBefore), _) => format!("The connection closed, and the step was not carried out.{went_on}"),
+            (Action::Sweep(Strike::CutAfter), _) => "The step was carried out, but the connection closed before its response.".to_owned(),
+            (Action::Sweep(Strike::Hold), Some(commit)) => format!("{commit} while the step was not yet carried out, and the service was then killed."),
+            (Action::Sweep(Strike::Hold), None) => "The service was killed while the step was on its way, and it was never carried out.".to_owned(),
+            (Action::Sweep(Strike::Unavailable), _) => format!("The call got the status 503, and was not carried out.{went_on}"),
+            (Action::Sweep(Strike::Refuse), _) => format!("For {} s, all connections were closed at once.{went_on}", OUTAGE.as_secs()),
             (Action::Insert(kind), _) => {
                 let value = match kind {
                     BadRecord::Garbage => "a value that cannot be parsed",
@@ -329,8 +342,9 @@ fn fix_for_producer(difference: &Difference, is_unacknowledged: bool) -> &'stati
 fn examples(outcome: Outcome, difference: &Difference, expectation: &Expectation) -> Vec<String> {
     let kind = |source: &Source| match source {
         Source::Topic(topic) => format!("record in {topic}"),
-        Source::Lines(0) => "line".to_owned(),
-        source => format!("line of {source}"),
+        Source::Lines(0) => "row".to_owned(),
+        Source::Calls { stub, .. } => format!("call to {stub}"),
+        source => format!("row of {source}"),
     };
     if let (Outcome::OutOfOrder, Some((source, item))) = (outcome, difference.out_of_order.first())
     {

@@ -44,7 +44,7 @@ impl Run<'_> {
         self.watch.timeline.has_begun = true;
         let (before, mut lasted) = (self.watch.commits.clone(), None);
         let has_fired = match action {
-            Action::Check(_) => true,
+            Action::Check(_) | Action::Sweep(_) => true,
             Action::Kill(moment) => self.kill_at(moment)?,
             Action::KillWhenCaughtUp => self.kill_when_caught_up()?,
             Action::FeedAhead { kills } => self.feed_ahead(topic.unwrap_or_default(), kills)?,
@@ -95,14 +95,14 @@ impl Run<'_> {
         self.start_instance(FIRST)
     }
 
-    fn kill(&mut self) -> Result<(), Error> {
+    pub(super) fn kill(&mut self) -> Result<(), Error> {
         self.kill_instance(FIRST)?;
         self.note("Killed the service.");
         Ok(())
     }
 
     /// Lets the service commit in every partition, so that only one fault is about a group without offsets.
-    fn warm_up(&mut self) -> Result<(), Error> {
+    pub(super) fn warm_up(&mut self) -> Result<(), Error> {
         self.feed_waves_before(1)?;
         if !self.let_catch_up()? {
             return Err(Error::Unjudged(
@@ -241,11 +241,20 @@ impl Run<'_> {
                 })
             };
             self.feed_waves_before(self.wave + 1)?;
-            if !self.follow_commits(limit, &is_caught_up)? && slack == 0 {
+            let has_caught_up = self.follow_commits(limit, &is_caught_up)?;
+            if !has_caught_up && slack == 0 {
                 break;
             }
             self.kill()?;
             self.restart()?;
+            // On a busy machine, the service can finish the work that it has committed before the kill arrives.
+            if has_caught_up && self.watch.timeline.has_write_after_commit() && self.gaps.is_empty()
+            {
+                self.gaps.push(
+                    "a kill between a commit and the writes right after it (they were faster)"
+                        .to_owned(),
+                );
+            }
             self.await_reading()?;
         }
         Ok(self.supervisor.restart.is_some())

@@ -2,7 +2,7 @@
 //!
 //! Everything happens on one thread. Each wait calls [`Run::tick`], which looks at the broker, and restarts
 //! the service if it has ended. `baseline.rs` has the runs without faults, `injection.rs` places a fault,
-//! `instances.rs` one with two instances, `ending.rs` waits for its outcome, `evidence.rs` explains a failure,
+//! `instances.rs` one with two instances, `sweep.rs` those at steps, `ending.rs` waits for its outcome, `evidence.rs` explains a failure,
 //! `lines.rs` runs `--results`, and `sender.rs` runs `--send`.
 
 mod baseline;
@@ -13,6 +13,7 @@ mod instances;
 mod lines;
 mod sender;
 mod supervisor;
+mod sweep;
 
 use std::path::Path;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use ottla_client::groups;
 use ottla_system::sys::clock::wall_now;
 use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
+pub use self::ending::Target;
 pub use self::instances::cannot_run_twice;
 use self::lines::Lines;
 pub use self::lines::LinesGuard;
@@ -32,7 +34,9 @@ use crate::input::{Input, InputRecord, WAVES};
 use crate::judge::{Results, Source};
 use crate::processes::{Launcher, Timer};
 use crate::profile::Profile;
+use crate::proxy::{Dependency, Proxies};
 use crate::report::counted;
+use crate::steps::Seen;
 use crate::timeline::{Event, Lane, Timeline};
 use crate::watch::Watch;
 use crate::{Error, Options};
@@ -54,6 +58,8 @@ pub struct Setting<'s> {
     pub options: &'s Options,
     /// The records to feed.
     pub input: &'s Input,
+    /// The databases and APIs of `--via` and `--stub`.
+    pub dependencies: &'s [Dependency],
     /// The numbers for the requests of a producer.
     pub numbers: &'s Numbers,
     /// The time, and the user's interruption.
@@ -69,6 +75,7 @@ struct Times {
     progress: Duration,
     result: Duration,
     lookup: Duration,
+    step: Duration,
     fetched_since: Option<Duration>,
     committed_since: Option<Duration>,
     /// There is input, and nothing has been committed since this time.
@@ -86,7 +93,14 @@ pub struct Run<'s> {
     pub profile: Profile,
     /// True once the run's fault has fired everywhere.
     pub has_fired: bool,
+    /// The number of steps at which it has struck.
+    pub struck: usize,
     supervisor: Supervisor,
+    proxies: Proxies,
+    /// The statements of a run without faults, since its input began.
+    seen: Vec<Seen>,
+    /// The results that the stubs have got.
+    calls: Results,
     launcher: Launcher,
     watch: Watch,
     lines: Lines,
@@ -120,13 +134,25 @@ impl<'s> Run<'s> {
         )?;
         // A commit whose response is delayed is not in the list of requests yet.
         watch.committers.extend(profile.committed.iter().map(|it| it.0.clone()));
-        let launcher = Launcher::new(directory, control.broker.variables.clone())?;
-        let (supervisor, lines, sender, times) = Default::default();
+        let real = setting
+            .dependencies
+            .iter()
+            .filter_map(|it| Some((it.name.clone(), it.server.as_ref()?.value.clone()?)));
+        let launcher = Launcher::new(
+            directory,
+            control.broker.variables.iter().cloned().chain(real).collect(),
+        )?;
+        let proxies = Proxies::start(setting.dependencies, profile.idle.clone())?;
+        let (supervisor, seen, calls, lines, sender, times) = Default::default();
         Ok(Self {
             setting,
             profile,
             has_fired: false,
+            struck: 0,
             supervisor,
+            proxies,
+            seen,
+            calls,
             launcher,
             watch,
             lines,
@@ -194,6 +220,7 @@ impl<'s> Run<'s> {
 
     fn look(&mut self) -> Result<(), Error> {
         let news = self.watch.update(&mut self.control, &mut |port| self.supervisor.owner(port))?;
+        self.read_traffic()?;
         let now = self.now();
         if news.result {
             self.note_result();
@@ -463,7 +490,7 @@ impl<'s> Run<'s> {
             .records
             .iter()
             .map(|(topic, items)| (Source::Topic(topic.clone()), items.clone()));
-        topics.chain(self.lines.items.clone()).collect()
+        topics.chain(self.lines.items.clone()).chain(self.calls.clone()).collect()
     }
 }
 

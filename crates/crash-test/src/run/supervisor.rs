@@ -150,7 +150,8 @@ impl Run<'_> {
         let instance = &mut self.supervisor.instances[index];
         (instance.started_ms, instance.restart_at, instance.fed_at_start) =
             (wall_now().0, None, self.fed);
-        instance.processes = Some(self.launcher.start(self.setting.options, index)?);
+        instance.processes =
+            Some(self.launcher.start(self.setting.options, index, &self.proxies.variables)?);
         Ok(())
     }
 

@@ -1,5 +1,7 @@
 //! A whole crash test: the order of its runs, their directories, and its output.
 
+mod sweep;
+
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,12 +20,16 @@ use crate::judge::{Context, Expectation, listed};
 use crate::options::is_in;
 use crate::processes::Timer;
 use crate::profile::Profile;
+use crate::proxy::Dependency;
 use crate::report::{self, Finding, KeptRun, Obstacle, Report, counted};
-use crate::run::{LinesGuard, Numbers, Run, Setting, cannot_run_twice};
+use crate::run::{LinesGuard, Numbers, Run, Setting, Target, cannot_run_twice};
+use crate::steps::{MAX_STEPS, Step};
 use crate::timeline::Timeline;
 use crate::{Error, Host, Options, checks, keeper};
 
 const BASELINES: [&str; 2] = ["first-run-without-faults", "second-run-without-faults"];
+/// A kill that has to be faster than the service gets this many runs.
+const RACES: usize = 4;
 
 struct Session<'s> {
     options: &'s Options,
@@ -38,6 +44,7 @@ struct Session<'s> {
     partitions: SortedMap<&'s str, i32>,
     input: Input,
     numbers: Numbers,
+    dependencies: Vec<Dependency>,
     profile: Profile,
     guard: LinesGuard,
     /// These are the last lines of the latest run's service.
@@ -46,6 +53,8 @@ struct Session<'s> {
     timeline: Timeline,
     /// True if an instance has exited by itself in the latest run.
     has_exits: bool,
+    /// This is the number of steps at which the latest run has struck.
+    struck: usize,
     /// This is what two instances do without a fault, once that is known.
     twins: Option<Finding>,
     report: Report,
@@ -58,6 +67,7 @@ struct Trial<'t> {
     /// This is the fault's own action, or one that shows whether the fault is to blame.
     action: Action,
     topic: Option<&'t str>,
+    steps: &'t [Step],
     /// The name of the run's directory.
     name: &'t str,
     expectation: &'t Expectation,
@@ -81,7 +91,7 @@ pub fn run(
         keeper::keep(&options.command, out)?;
         return Ok(0);
     }
-    let faults = options.faults()?;
+    let (faults, dependencies) = (options.faults()?, Dependency::all(options)?);
     let seed = match host.seed_folder() {
         Some(path) => Folder::open(path, ottla_config::table()).map_err(Error::Usage)?,
         None => Folder::empty(),
@@ -101,12 +111,9 @@ pub fn run(
         files,
         input: Input::default(),
         numbers: Numbers::new(),
-        profile: Profile {
-            is_producer: options.send.is_some(),
-            chosen_settle: options.settle,
-            promises_exactly_once: options.exactly_once,
-            ..Profile::default()
-        },
+        dependencies,
+        struck: 0,
+        profile: first_profile(options),
         guard: LinesGuard::default(),
         last_lines: Vec::new(),
         timeline: Timeline::default(),
@@ -179,6 +186,11 @@ impl Session<'_> {
             .into_iter()
             .chain(expectation.attempt_counters())
             .collect();
+        if let excess @ 1.. = self.profile.excess_steps {
+            self.report
+                .gaps
+                .push(format!("{} beyond the first {MAX_STEPS}", counted(excess, "step")));
+        }
         let has_json = self.input.has_json();
         let obstacles = Vec::from_iter(faults.iter().map(|it| it.why_not(&self.profile, has_json)));
         let total =
@@ -186,17 +198,20 @@ impl Session<'_> {
                 as u32;
         let (start, mut done) = (self.timer.now(), 0);
         for (fault, obstacle) in faults.iter().zip(obstacles) {
-            let finding = if let Some(reason) = obstacle {
-                Finding::not_applicable(fault, reason)
+            let findings = if let Some(reason) = obstacle {
+                vec![Finding::not_applicable(fault, reason)]
             } else if let Action::Check(check) = fault.action {
-                checks::judge(fault, check, &self.profile, Some(&expectation))
+                vec![checks::judge(fault, check, &self.profile, Some(&expectation))]
             } else {
-                let finding = self.run_fault(fault, &expectation, (done + 1, total), usual)?;
+                let begun = self.timer.now();
+                let mut findings = self.run_fault(fault, &expectation, (done + 1, total), usual)?;
+                let time = self.timer.since(begun) / findings.len().max(1) as u32;
+                findings.iter_mut().for_each(|it| it.time = time);
                 done += 1;
                 usual = self.timer.since(start) / done;
-                finding
+                findings
             };
-            self.add(finding, print);
+            findings.into_iter().for_each(|it| self.add(it, print));
         }
         Ok(())
     }
@@ -214,10 +229,10 @@ impl Session<'_> {
 
     fn add(&mut self, mut finding: Finding, print: &mut dyn FnMut(&str)) {
         if self.report.findings.is_empty() {
-            print(&report::row("FAULT", "RESULT"));
+            print(&report::row("FAULT", "RESULT", &self.profile));
         }
         finding.is_accepted = is_in(&self.options.accept, finding.fault);
-        print(&report::row(finding.fault.name, &finding.summary()));
+        print(&report::row(&finding.name, &finding.summary(), &self.profile));
         self.report.findings.push(finding);
     }
 
@@ -251,12 +266,28 @@ impl Session<'_> {
         expectation: &Expectation,
         (number, total): (u32, u32),
         usual: Duration,
-    ) -> Result<Finding, Error> {
+    ) -> Result<Vec<Finding>, Error> {
         let (timer, start) = (self.timer.clone(), self.timer.now());
         let progress = || {
             let left = usual * (total - number) + usual.saturating_sub(timer.since(start));
             format!("{} ({number} of {total}), about {} s left", fault.name, left.as_secs() + 1)
         };
+        let trial = Trial {
+            fault,
+            action: fault.action,
+            topic: None,
+            steps: &[],
+            name: fault.id,
+            expectation,
+            progress: &progress,
+        };
+        if let Action::Sweep(strike) = fault.action {
+            let names = Vec::from_iter(self.dependencies.iter().map(|it| it.name.clone()));
+            return self.sweep(
+                Trial { steps: &strike.steps(&self.profile.steps, &names), ..trial },
+                strike,
+            );
+        }
         let inputs = Vec::from_iter(self.input.topics().into_iter().map(str::to_owned));
         let (written, mut findings) = (self.profile.written.clone(), Vec::new());
         for (index, topic) in fault.topics(&written, &inputs).into_iter().enumerate() {
@@ -265,23 +296,26 @@ impl Session<'_> {
             } else {
                 format!("{}-{}", fault.id, index + 1)
             };
-            let trial = Trial {
-                fault,
-                action: fault.action,
-                topic,
-                name: &name,
-                expectation,
-                progress: &progress,
-            };
+            let trial = Trial { topic, name: &name, ..trial };
             findings.push(match fault.action {
                 Action::FeedAhead { .. } => self.try_input_ahead(trial)?,
+                Action::KillWhenCaughtUp => self.try_race(trial)?,
                 action if action.needs_two() => self.try_two_instances(trial)?,
                 _ => self.attempt(trial)?,
             });
         }
-        let finding =
-            findings.into_iter().reduce(Finding::merged).unwrap_or_else(|| Finding::of(fault));
-        Ok(Finding { time: timer.since(start), ..finding })
+        Ok(vec![findings.into_iter().reduce(Finding::merged).unwrap_or_else(|| Finding::of(fault))])
+    }
+
+    /// Repeats a run that has passed only with a gap, because the service was faster than its kill.
+    fn try_race(&mut self, trial: Trial<'_>) -> Result<Finding, Error> {
+        for _ in 1..RACES {
+            let finding = self.attempt(trial)?;
+            if !finding.outcome.is_fine() || finding.gaps.is_empty() {
+                return Ok(finding);
+            }
+        }
+        self.attempt(trial)
     }
 
     /// A join with a table rightly has other results if the stream comes first. So the kill is blamed only if the
@@ -321,7 +355,7 @@ impl Session<'_> {
             let reason = cannot_run_twice("It exits when it has read its input.").to_string();
             return Ok(Finding { evidence: vec![reason], ..Finding::of(fault) });
         } else if let Some(twins) = self.twins.as_ref().filter(|it| !it.outcome.is_fine()) {
-            return Ok(Finding { fault, ..twins.clone() });
+            return Ok(Finding { fault, name: fault.name.to_owned(), ..twins.clone() });
         }
         let finding = self.attempt(trial)?;
         if self.twins.is_none() && (finding.outcome.is_failure() || self.has_exits) {
@@ -340,12 +374,17 @@ impl Session<'_> {
 
     /// Makes one run, or two if the fault did not fire in the first.
     fn attempt(&mut self, trial: Trial<'_>) -> Result<Finding, Error> {
-        let Trial { fault, action, topic, .. } = trial;
+        let Trial { fault, action, topic, steps, .. } = trial;
         let (directory, profile) = (self.directory.join(trial.name), self.profile.clone());
         let mut attempt = || {
             let mut has_fired = false;
             let judged = self.in_run(trial.name, trial.progress, &mut |run, guard| {
-                let judged = run.with_fault(fault, (action, topic), guard, trial.expectation);
+                let judged = run.with_fault(
+                    fault,
+                    Target { action, topic, steps },
+                    guard,
+                    trial.expectation,
+                );
                 has_fired = run.has_fired;
                 judged
             });
@@ -395,6 +434,7 @@ impl Session<'_> {
         let setting = Setting {
             options: self.options,
             input: &self.input,
+            dependencies: &self.dependencies,
             numbers: &self.numbers,
             timer: &self.timer,
             on_tick: &on_tick,
@@ -403,6 +443,7 @@ impl Session<'_> {
         let result = work(&mut run, &mut self.guard);
         (self.profile, self.last_lines) = (run.profile.clone(), run.last_lines());
         (self.timeline, self.has_exits) = (run.timeline().clone(), run.has_exits());
+        self.struck = run.struck;
         result
     }
 
@@ -435,6 +476,16 @@ impl Session<'_> {
             }
         }
         Ok(control)
+    }
+}
+
+/// Returns what the options say about a service before it has run.
+fn first_profile(options: &Options) -> Profile {
+    Profile {
+        is_producer: options.send.is_some(),
+        chosen_settle: options.settle,
+        promises_exactly_once: options.exactly_once,
+        ..Profile::default()
     }
 }
 
