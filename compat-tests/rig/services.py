@@ -1,7 +1,11 @@
-"""The services in `clients/services` and `examples/crash-test`, and what `ottla crash-test` must say about each."""
+"""The services in `clients/services`, `examples/crash-test` and `examples/outbox`, and what `ottla crash-test` must say about each."""
 
+import contextlib
 import json
+import os
+import random
 import shlex
+import socket
 import subprocess
 import sys
 import tempfile
@@ -13,11 +17,12 @@ from typing import Any
 
 from checks.protocol.applications import STREAMS
 from checks.protocol.clients import AIOKAFKA, CONFLUENT, KAFKA_PYTHON, KAFKAJS
-from rig import software
+from rig import postgres, software
 from rig.software import with_arguments
 
 SOURCES = software.CLIENTS / "services"
 EXAMPLE = software.REPOSITORY / "examples/crash-test"
+OUTBOX = software.REPOSITORY / "examples/outbox"
 PASS, FAIL, CANNOT_JUDGE = 0, 1, 3
 TIMEOUT_SECONDS = 1800
 
@@ -30,6 +35,10 @@ BAD_RECORDS = ("garbage-record", "empty-record", "tombstone")
 INTERRUPTIONS = (*KILLS, "expelled", "stopped", "broker-away", *TWO_INSTANCES)
 CHECKS = ("acks", "isolation-level", "poll-interval")
 FAULTS = (*KILLS, *REFUSALS, "write-timed-out", "writes-failing", "expelled", "stopped", "broker-away", *BAD_RECORDS, *TWO_INSTANCES)
+DATABASE_FAULTS = ("killed-after-step", "cut-before-step", "cut-after-step", "step-held", "connections-refused")
+STEP_FAULTS = (*DATABASE_FAULTS, "call-fails")
+PRODUCER_FAULTS = (*WRITE_FAULTS, "stopped", "broker-away", *DATABASE_FAULTS)
+PSYCOPG = (*CONFLUENT, postgres.PSYCOPG, "psycopg-pool==3.3.4")
 
 ORDERS = {"orders": (EXAMPLE / "orders.jsonl").read_text()}
 # Each customer has an order in each wave.
@@ -58,6 +67,12 @@ class Service:
     only: Sequence[str] = ()
     # The text of each topic's input file.
     inputs: Mapping[str, str] = field(default_factory=ORDERS.copy)
+    # A pattern for the failed rows of the table, each on a line of its own.
+    rows: str = ""
+
+    @property
+    def needs_postgres(self) -> bool:
+        return any("$DATABASE_URL" in option for option in self.options)
 
 
 def python(name: str, *arguments: str, packages: Sequence[str] = CONFLUENT) -> Build:
@@ -95,7 +110,43 @@ DATABASE_AWAY = ["--database-down", sql("ALTER TABLE payments RENAME TO away"), 
 NEVER_EMPTIED = ["--results", sql("SELECT * FROM payments"), "--before-each", sql(f"CREATE TABLE IF NOT EXISTS payments ({UNIQUE_IDS})")]
 BALANCES = payments("id TEXT PRIMARY KEY, cents INTEGER, position INTEGER", "id, cents")
 WITHOUT_METRICS = ["--ignore-topic", "metrics"]
+VIA = ["--via", "DATABASE_URL"]
 BATCHES = software.python(EXAMPLE / "batches.py", *CONFLUENT)
+
+
+def with_pg(name: str, *arguments: str) -> Build:
+    return with_arguments(software.node(SOURCES / name, *KAFKAJS, "pg@8.23.1"), *arguments)
+
+
+def psql(statement: str) -> str:
+    return f'psql "$DATABASE_URL" -Atc {shlex.quote(statement)}'
+
+
+def tables(*names: str) -> list[str]:
+    """The options for a service whose results are the rows of tables in PostgreSQL."""
+    results = [word for name in names for word in ("--results", psql(f"SELECT * FROM {name}"))]
+    return [*results, "--before-each", f'psql "$DATABASE_URL" -qf {shlex.quote(str(SOURCES / "schema.sql"))}']
+
+
+def producer(build: Build, exit_code: int, *options: str, **expected: Any) -> Service:
+    """A service that takes orders over HTTP. Those with a bug never retry, so a long wait for their events would show nothing."""
+    send = ["--send", 'curl -sSf -d ref={id} "localhost:$PORT/orders"']
+    return Service(build, exit_code, [*send, *VIA, *tables("orders"), *options, *(["--settle", "10s"] if exit_code == FAIL else [])], inputs={}, **expected)
+
+
+def charging(kind: str, exit_code: int, **expected: Any) -> Service:
+    """A consumer that calls an API and writes to PostgreSQL."""
+    options = [*VIA, "--stub", "PAYMENTS_URL", *tables("payments")]
+    return Service(python("payments.py", kind, packages=PSYCOPG), exit_code, options, **{"only": STEP_FAULTS, **expected})
+
+
+def invoicing(build: Build, exit_code: int, via: str = "DATABASE_URL", **expected: Any) -> Service:
+    """A consumer that only writes to PostgreSQL."""
+    return Service(build, exit_code, ["--via", via, *tables("invoices")], **{"only": DATABASE_FAULTS, **expected})
+
+
+def shop(kind: str) -> Build:
+    return python("shop.py", kind, packages=PSYCOPG)
 
 
 def counting(column: str) -> list[str]:
@@ -128,6 +179,13 @@ SERVICES = {
     "pausing": Service(python("slow.py", "consumer", "pauses"), PASS, only=["poll-interval"]),
     "attempts": Service(node("counting.js", "attempts"), PASS, counting("attempts"), only=["killed-before-commit"]),
     "accepted": Service(node("logged_failure.js"), PASS, ["--accept", "write-refused"], must_fail=["write-refused"], only=["acks", "write-refused"]),
+    "pg-outbox": producer(software.python(OUTBOX / "outbox.py", *PSYCOPG), PASS),
+    "pg-parks": producer(shop("parks"), PASS, "--parked", psql("SELECT event FROM outbox WHERE is_parked"), "--settle", "15s"),
+    "pg-leases": producer(with_pg("leases.js"), PASS),
+    "pg-inbox": charging("inbox", PASS),
+    "pg-pipeline": charging("pipeline", PASS),
+    "pg-retries": invoicing(with_pg("invoices.js", "retries"), PASS),
+    "pg-batches": invoicing(software.java(SOURCES / "Batches.java", *STREAMS, "org.postgresql:postgresql:42.7.15", "org.slf4j:slf4j-nop:1.7.36"), PASS, "JDBC_URL"),
 
     "billing": Service(software.python(EXAMPLE / "billing.py", *CONFLUENT), FAIL,
                        must_fail=["killed-while-writing", *REFUSALS, *BAD_RECORDS], may_fail=["killed-after-commit", "killed-when-caught-up", "stopped"]),
@@ -162,6 +220,23 @@ SERVICES = {
     **{f"slow-{protocol}": Service(python("slow.py", protocol), FAIL, must_fail=["poll-interval"], only=["poll-interval"]) for protocol in ("classic", "consumer")},
     "charges": Service(node("counting.js", "charges"), FAIL, counting("charges"), must_fail=["killed-before-commit"], only=["killed-before-commit"]),
     "not-idempotent": Service(python("transactional.py"), FAIL, ["--idempotent"], must_fail=["repeated-input"], only=["repeated-input"], fix="Transactions do not help"),
+    "pg-dual-write": producer(software.python(OUTBOX / "dual_write.py", *PSYCOPG), FAIL, must_fail=["killed-while-writing", "killed-after-step"],
+                              only=["killed-while-writing", "write-timed-out", "killed-after-step", "cut-before-step"], fix="outbox",
+                              rows=r"^killed while writing: ROW WITHOUT EVENT.*\nkilled after COMMIT: ROW WITHOUT EVENT.*$"),
+    "pg-event-first": producer(shop("event-first"), FAIL, must_fail=["cut-before-step"], only=["write-refused", "cut-before-step"],
+                               rows="^cut before COMMIT: EVENT WITHOUT ROW.*$"),
+    "pg-retries-commit": producer(shop("retries-commit"), FAIL, must_fail=["cut-after-step"], only=["cut-before-step", "cut-after-step"], fix="unique key",
+                                  rows="^cut after COMMIT: (DUPLICATED|WRONG).*$"),
+    "pg-forgets": producer(shop("forgets"), FAIL, must_fail=["killed-while-writing"], only=["killed-while-writing", "write-timed-out"], fix="acknowledged"),
+    "pg-relay-dies": producer(shop("relay-dies"), FAIL, must_fail=["write-refused"], only=["killed-while-writing", "write-refused"],
+                              fix="relay survive", rows="STUCK until restarted"),
+    "pg-new-keys": charging("new-keys", FAIL, must_fail=["killed-after-step"], only=["killed-after-step", "call-fails"],
+                            rows=r"^killed after POST /charges: CALLED TWICE, with different.*\nkilled after INSERT payments: DUPLICATED 1 row.*$"),
+    "pg-seen-first": charging("seen-first", FAIL, must_fail=["killed-after-step"], only=["killed-after-step", "step-held"], fix="done only after",
+                              rows="^killed after INSERT seen: LOST 1 row$"),
+    "pg-ignores-status": charging("ignores-status", FAIL, must_fail=["call-fails"], only=["cut-before-step", "call-fails"], fix="status", rows="503: LOST 1 call$"),
+    "pg-logs": invoicing(with_pg("invoices.js", "logs"), FAIL, must_fail=["cut-before-step", "connections-refused"], fix="Do not log"),
+    "pg-does-not-wait": invoicing(with_pg("invoices.js", "does-not-wait"), FAIL, must_fail=["step-held"], only=["step-held", "cut-before-step"], fix="Wait for"),
 
     "never-connects": Service(unjudgeable("never-connects"), CANNOT_JUDGE, ["--start-timeout", "5s"], reason="has not connected.*--start-timeout"),
     "tls": Service(unjudgeable("tls"), CANNOT_JUDGE, reason="handshake.*uses TLS"),
@@ -171,6 +246,8 @@ SERVICES = {
     "own-input": Service(unjudgeable("own-input"), CANNOT_JUDGE, reason="writes to .*input"),
     "new-group": Service(unjudgeable("new-group"), CANNOT_JUDGE, reason="group"),
     "never-emptied": Service(python("upsert.py", packages=AIOKAFKA), CANNOT_JUDGE, NEVER_EMPTIED, reason="--before-each"),
+    "pg-unused-proxy": invoicing(with_pg("invoices.js", "retries"), CANNOT_JUDGE, "JDBC_URL", reason="never connected to --via JDBC_URL"),
+    "pg-tls": invoicing(lambda: ["env", "PGSSLMODE=require", *python("payments.py", "inbox", packages=PSYCOPG)()], CANNOT_JUDGE, reason="insists on TLS.*sslmode=disable"),
 }
 
 
@@ -178,23 +255,34 @@ SERVICES = {
 class Outcome:
     exit_code: int
     report: dict[str, Any]
+    page: str
     seconds: float
 
 
-def crash_test(binary: Path, command: Sequence[Any], options: Sequence[str], inputs: Mapping[str, str] = ORDERS) -> Outcome:
+def free_port() -> int:
+    """A port that stays free while its service restarts, because the system does not give it to outgoing connections."""
+    while True:
+        with contextlib.suppress(OSError), socket.create_server(("localhost", port := random.randrange(10_000, 32_000))):
+            return port
+
+
+def crash_test(binary: Path, command: Sequence[Any], options: Sequence[str], inputs: Mapping[str, str] = ORDERS,
+               variables: Mapping[str, str] | None = None) -> Outcome:
     """Tests a service on a free port, in an empty directory that also takes the data of failed runs."""
     arguments = [binary, "crash-test", "--json", "--port", "0", *(f"--input={topic}={topic}.jsonl" for topic in inputs), *options, "--", *command]
     begun = time.monotonic()
     with tempfile.TemporaryDirectory() as directory:
         for topic, text in inputs.items():
             Path(directory, f"{topic}.jsonl").write_text(text)
-        with subprocess.Popen(["env", f"TMPDIR={directory}", *arguments], cwd=directory, text=True,
+        environment = {**os.environ, **(variables or {}), "TMPDIR": directory, **({} if inputs else {"PORT": str(free_port())})}
+        with subprocess.Popen(arguments, cwd=directory, env=environment, text=True,
                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
             try:
                 output, errors = process.communicate(timeout=TIMEOUT_SECONDS)
             finally:
                 # After SIGKILL, the service would still be ending while its directory is deleted.
                 process.terminate()
+        pages = "".join(page.read_text() for page in Path(directory).glob("*/report.html"))
     if not output.startswith("{"):
         raise RuntimeError(f"it ended with {process.returncode} and no report\n{output}{errors}")
-    return Outcome(process.returncode, json.loads(output), time.monotonic() - begun)
+    return Outcome(process.returncode, json.loads(output), pages, time.monotonic() - begun)

@@ -44,6 +44,7 @@ DEBIAN = {
     "busybox": "busybox-static",
     "chromedriver": "chromium-driver",
     "prometheus": "prometheus",
+    "initdb": "postgresql",
     "make": "make",
     "openssl": "openssl",
     "openssl headers": "libssl-dev",
@@ -84,6 +85,7 @@ HOMEBREW = {
     "chromedriver": "--cask google-chrome chromedriver",
     "openssl": "openssl",
     "prometheus": "prometheus",
+    "initdb": "postgresql",
     "shellcheck": "shellcheck",
     "timeout": "coreutils",
 }

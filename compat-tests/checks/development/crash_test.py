@@ -13,8 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from rig import add_option, software
-from rig.services import CANNOT_JUDGE, CHECKS, FAIL, FAULTS, PASS, SERVICES, Outcome, Service, crash_test
+from rig import add_option, postgres, software
+from rig.services import CANNOT_JUDGE, CHECKS, FAIL, FAULTS, PASS, PRODUCER_FAULTS, SERVICES, Outcome, Service, crash_test
 from rig.steps import PASSED, Counts, isolated, require, total
 
 VERDICTS = {PASS: "pass", FAIL: "fail", CANNOT_JUDGE: "cannot-judge"}
@@ -43,22 +43,31 @@ def mistakes(service: Service, faults: Sequence[str], outcome: Outcome) -> Itera
         if not re.search(service.reason, reason or ""):
             yield f"{service.reason!r} is not in the reason: {reason}"
         return
-    reported = {fault["id"]: fault for fault in outcome.report["faults"]}
+    reported = outcome.report["faults"]
     for fault in faults:
-        found, allowed = reported.get(fault, {"result": "missing", "summary": "", "evidence": []}), allowed_results(service, fault)
+        # A fault on steps has a row for each. It has failed if any has.
+        rows = [row for row in reported if row["id"] == fault] or [{"result": "missing", "summary": "", "evidence": []}]
+        found, allowed = max(rows, key=lambda row: (row["result"] in FAILURES, row["result"] != "ok")), allowed_results(service, fault)
         if found["result"] not in allowed:
             yield f"{fault} is {found['result']}, not {' or '.join(sorted(allowed))}: {found['summary']}. {' '.join(found['evidence'])}"
         elif fault in service.must_fail and not re.search(service.fix, found["fix"]):
             yield f"{service.fix!r} is not in the advice for {fault}: {found['fix']}"
-    if service.must_fail and not outcome.report["report"]:
+    failed = "\n".join(f"{row['name']}: {row['summary']}" for row in reported if row["result"] in FAILURES)
+    if not re.search(service.rows, failed):
+        yield f"{service.rows!r} is not in the failed rows:\n{failed}"
+    if service.must_fail and not outcome.page:
         yield "there is no report.html"
+    if postgres.PASSWORD in f"{outcome.report}{outcome.page}":
+        yield "the report has a password"
 
 
-def judge(binary: Path, name: str, service: Service, command: Sequence[Any], only: Sequence[str] | None) -> Counts:
+def judge(binary: Path, database: postgres.Server | None, name: str, service: Service, command: Sequence[Any], only: Sequence[str] | None) -> Counts:
     counts: list[Counts] = []
     with isolated(name, counts):
-        outcome = crash_test(binary, command, [*service.options, *(["--only", ",".join(only)] if only else [])], service.inputs)
-        faults = only or [*CHECKS, *FAULTS, *(fault for option, fault in OPTIONAL.items() if option in service.options)]
+        variables = database.new_database() if database and service.needs_postgres else {}
+        outcome = crash_test(binary, command, [*service.options, *(["--only", ",".join(only)] if only else [])], service.inputs, variables)
+        usual = (*CHECKS, *FAULTS) if service.inputs else PRODUCER_FAULTS
+        faults = only or [*usual, *(fault for option, fault in OPTIONAL.items() if option in service.options)]
         found = list(mistakes(service, faults, outcome))
         require(not found, "\n      ".join(found))
         counts.append(PASSED)
@@ -90,6 +99,9 @@ def chosen(arguments: argparse.Namespace) -> list[str]:
 def prepare(arguments: argparse.Namespace) -> None:
     for name in chosen(arguments):
         SERVICES[name].build()
+        if SERVICES[name].needs_postgres:
+            software.need("curl")
+            postgres.programs()
 
 
 def run(arguments: argparse.Namespace) -> Counts:
@@ -99,6 +111,7 @@ def run(arguments: argparse.Namespace) -> Counts:
     for name in chosen(arguments):
         with isolated(name, counts):
             tests.append((name, SERVICES[name], SERVICES[name].build(), QUICK.get(name) if arguments.quick else SERVICES[name].only))
-    with busy_processes(arguments.busy), ThreadPoolExecutor(arguments.jobs) as pool:
-        counts += pool.map(lambda test: judge(binary, *test), tests * arguments.rounds)
+    server = postgres.server() if any(test[1].needs_postgres for test in tests) else contextlib.nullcontext()
+    with server as database, busy_processes(arguments.busy), ThreadPoolExecutor(arguments.jobs) as pool:
+        counts += pool.map(lambda test: judge(binary, database, *test), tests * arguments.rounds)
     return total(counts)

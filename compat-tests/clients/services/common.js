@@ -29,4 +29,4 @@ async function serve (groupId, handle) {
   })
 }
 
-module.exports = { parseOrder, serve }
+module.exports = { kafka, parseOrder, serve }
