@@ -1,6 +1,7 @@
 """Stores each order and its event in one transaction. A relay publishes the event, and deletes it only after that."""
 
 import json
+import logging
 import os
 import threading
 import time
@@ -37,9 +38,9 @@ def relay() -> None:
                         publish(event)
                         database.execute("DELETE FROM outbox WHERE id = %s", [number])
                     time.sleep(0.1)
-        except (psycopg.Error, RuntimeError) as error:
+        except Exception:
             # The event is still in the outbox, so the next round publishes it.
-            print("The relay has failed:", error, flush=True)
+            logging.getLogger("relay").exception("The relay has failed")
             time.sleep(0.5)
 
 

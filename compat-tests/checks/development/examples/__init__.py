@@ -17,7 +17,7 @@ from pathlib import Path
 from checks.development.examples import command_reference, page
 from checks.development.examples.session import follow_page
 from checks.platforms.computers.computer import run_on_new_computer
-from rig import add_option, libraries, network, software
+from rig import add_option, libraries, network, postgres, software
 from rig.steps import PASSED, Counts, isolated, select_names, total
 
 PYTHON_PACKAGES = ("confluent-kafka[avro,schemaregistry]==2.16.2", "pytest==9.2.0")
@@ -31,7 +31,7 @@ COMMANDS_PAGE = str(command_reference.COMMANDS_PAGE.relative_to(software.REPOSIT
 
 def options(parser: argparse.ArgumentParser) -> None:
     add_option.binary(parser)
-    add_option.quick(parser, "leave out the blocks that need Python, Node or Java")
+    add_option.quick(parser, "leave out the blocks that need Python, Node, Java or PostgreSQL")
     parser.add_argument("--page", action="append", metavar="TEXT", help="only the pages with this text in their paths; can be repeated")
     parser.add_argument("--rewrite", action="store_true", help="replace each output that differs with the real one")
 
@@ -46,6 +46,9 @@ def setup_for(language: str) -> str:
     if language == "java":
         software.need("javac")
         return f"export CLASSPATH='{software.jars(*JAVA_PACKAGES)}/*'"
+    if language == "postgres":
+        programs = software.venv(*PYTHON_PACKAGES, postgres.PSYCOPG).parent
+        return f"export PATH={programs}:{postgres.programs()}:$PATH; {postgres.ON_DEFAULT_PORT}"
     if language == "python":
         programs = software.venv(*PYTHON_PACKAGES).parent
         return f"export PATH={programs}:$PATH PYTHONPATH={software.REPOSITORY}/packages/python PYTEST_PLUGINS=ottla.fixture PYTHONDONTWRITEBYTECODE=1"

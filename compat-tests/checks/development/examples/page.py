@@ -16,7 +16,7 @@ ACTIONS = ("broker", "run", "stop", "kill", "vary")
 # These comments say how to treat the next block.
 MARKS = ("file", "keeps-running", "fails", "retry", "any-order", "needs", "checked-by")
 WITHOUT_ARGUMENT = ("stop", "kill", "keeps-running", "fails", "retry", "any-order")
-LANGUAGES = ("python", "node", "java")
+LANGUAGES = ("python", "node", "java", "postgres")
 # The pages from which other checks take their `checked-by` blocks. On any other page, nothing would run such a block.
 CHECKED_PAGES = {
     "compose": ("develop/docker.md", "migrate/from-an-image.md"),
