@@ -117,7 +117,8 @@ fn split(bytes: &[u8], layout: Layout) -> Result<Vec<(Place, Vec<u8>)>, ReadErro
     Ok(texts)
 }
 
-/// Reads the file as records if all of it fits that form or its start was plainly meant to, and else as values.
+/// Reads the file as records if all of it fits that form or its start or most of it was plainly meant to, and
+/// else as values.
 fn entries(bytes: &[u8], layout: Layout) -> Result<Vec<(Place, Entry)>, ReadError> {
     let parse =
         |(place, text): (Place, Vec<u8>)| match JsonRecord::parse_in_folder(&text, place.line) {
@@ -136,7 +137,10 @@ fn entries(bytes: &[u8], layout: Layout) -> Result<Vec<(Place, Entry)>, ReadErro
         return records;
     }
     let values = split(bytes, layout)?;
-    if values.first().is_some_and(|it| FirstValue::of(&it.1) != FirstValue::Plain) {
+    let is_record = |it: &&(Place, Vec<u8>)| FirstValue::of(&it.1) != FirstValue::Plain;
+    if values.first().as_ref().is_some_and(is_record)
+        || 2 * values.iter().filter(is_record).count() > values.len()
+    {
         return records;
     }
     Ok(values.into_iter().map(|(place, text)| (place, Entry::Value(text))).collect())
@@ -183,6 +187,10 @@ mod tests {
         }
         let typo = read(b"{\"key\":\"a\",\"value\":1}\n{\"kye\":\"b\",\"value\":2}\n").unwrap_err();
         assert!(typo.starts_with("line 2: ") && typo.contains("kye"), "{typo}");
+        for first in ["// exported", r#"{"key":"a","value":NaN}"#] {
+            let text = format!("{first}\n{}", "{\"key\":\"b\",\"value\":2}\n".repeat(2));
+            assert!(read(text.as_bytes()).unwrap_err().starts_with("line 1: "), "{first}");
+        }
     }
 
     #[test]
