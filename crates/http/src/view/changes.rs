@@ -16,13 +16,12 @@ use ottla_operations::typed::trimmed;
 use ottla_protocol::ErrorCode;
 use ottla_security::acl::ResourceType::Cluster;
 use ottla_security::acl::{CLUSTER_NAME, Operation};
-use ottla_types::uuid_text;
+use ottla_types::{TopicPartition, uuid_text};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::produce::produce;
 use super::records::positions;
-use super::topics::partitions;
 use super::{Refusal, Source, parsed, quotas, resets, schemas, settings, users};
 
 /// The fields of the forms for topics, groups and brokers.
@@ -232,7 +231,9 @@ fn empty_topic(source: &mut Source<'_>, form: &Form) -> Result<EmptyPlan, Refusa
         return Ok(plan);
     }
     let before = form.before.as_ref().ok_or_else(|| Refusal::missing("before"))?;
-    Ok(plan.before(positions(before, &Vec::from_iter(partitions(&topic)))?.into_iter().collect()))
+    // The page lists only the first partitions of a large topic, but the preview covers all.
+    let names = (0..).zip(&topic.partitions).map(|(it, _)| TopicPartition::new(&*topic.name, it));
+    Ok(plan.before(positions(before, &Vec::from_iter(names))?.into_iter().collect()))
 }
 
 fn delete_topic(source: &mut Source<'_>, form: &Form) -> Result<DeletePlan, Refusal> {
