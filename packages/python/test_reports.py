@@ -77,6 +77,18 @@ def test_after_a_caught_timeout(ottla, ottla_faults):
 def test_unfired(ottla_faults):
     ottla_faults.disconnect("Produce", topic="order")
 
+def test_caught(ottla_faults):
+    with pytest.raises(ValueError), ottla_faults.disconnect("Produce", topic="order"):
+        raise ValueError
+
+@pytest.fixture
+def outage(ottla_faults):
+    with ottla_faults.disconnect("Produce"):
+        yield
+
+def test_skipped_in_an_outage(outage):
+    pytest.skip()
+
 def test_skipped(ottla_faults):
     ottla_faults.disconnect("Produce")
     pytest.skip()
@@ -127,7 +139,7 @@ def test_only_failing_tests_show_what_their_broker_saw(tmp_path: Path) -> None:
     shown = failures(tmp_path, SUITE, "-p", "ottla.fixture", "-o", "ottla_topics=" + "\n".join(TOPICS))
     assert "Refused" not in shown.pop("test_nothing_happens")
     expected = {"test_refusal": REFUSAL, "ERROR at setup of test_setup": REFUSAL, "test_in_block": REFUSAL, "test_after_block": REFUSAL,
-                "test_after_a_caught_timeout": REFUSAL, "test_unfired": 'never fired. There is no topic "order"',
+                "test_after_a_caught_timeout": REFUSAL, "test_unfired": 'never fired. There is no topic "order"', "test_caught": "never fired",
                 "test_hint": r"\nHint: .*auto.offset.reset", "test_death": rf"its own failure[\s\S]*-\nThe broker has died \({KILLED}\).*\n\["}
     assert shown.keys() == expected.keys()
     for name, pattern in expected.items():

@@ -24,6 +24,8 @@ NO_LISTENER = "The broker has no HTTP listener"
 
 # The journals of running brokers, and of those that the current test has stopped. None unless pytest shows the reports.
 watched: list[Journal] | None = None
+# True while pytest tears down a test that has failed or was skipped. A fixture cannot see that, and must not judge its rules then.
+has_test_stopped = False
 
 
 class Journal:

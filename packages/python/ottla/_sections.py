@@ -40,6 +40,7 @@ def pytest_runtest_call_for_rules() -> None:
 @pytest.hookimpl(hookwrapper=True, tryfirst=True)  # type: ignore[untyped-decorator, unused-ignore]
 def pytest_runtest_makereport(call: Any) -> Generator[None, Any]:
     report = (yield).get_result()
+    _journal.has_test_stopped = report.when != "teardown" and call.excinfo is not None
     if _journal.watched and (report.failed or report.when == "teardown"):
         error = call.excinfo.value if call.excinfo else None
         for journal in list(_journal.watched):

@@ -94,7 +94,7 @@ def _parse[Record: (Request, Node, Hint, SaslSsl)](kind: type[Record], fields: d
 
 def _fail_unfired(rules: list[dict[str, Any]]) -> None:
     __tracebackhide__ = True
-    if failures := [rule["unfired"] for rule in rules if "unfired" in rule]:
+    if not _journal.has_test_stopped and (failures := [rule["unfired"] for rule in rules if "unfired" in rule]):
         raise AssertionError("\n".join(failures))
 
 
@@ -149,6 +149,8 @@ class Rule:
             removed = self._remove()
             if error is None:
                 _fail_unfired(removed)
+            else:
+                self._faults._unjudged += removed
 
     def __repr__(self) -> str:
         return f"Rule({self._fields})"
@@ -168,6 +170,8 @@ class Faults:
             raise ValueError(f"{url!r} is not of the form http://HOST:PORT or https://HOST:PORT")
         self._tls = tls
         self._has_added_rules = False
+        # The rules of blocks that have raised. They count if the test catches that error and goes on.
+        self._unjudged: list[dict[str, Any]] = []
         self._headers = {"Content-Type": "application/json"}
         if login:
             self._headers["Authorization"] = "Basic " + base64.b64encode(":".join(login).encode()).decode()
@@ -214,9 +218,10 @@ class Faults:
     def _check_rules(self) -> None:
         """Judges the rules that this object has added, at the end of a test. A broker that has died has none."""
         __tracebackhide__ = True
+        removed, self._unjudged = self._unjudged, []
         if self._has_added_rules:
             with suppress(ConnectionError):
-                _fail_unfired(self._unfired())
+                _fail_unfired(removed + self._unfired())
 
     def requests(self, api: str | None = None, *, topic: str | None = None, client_id: str | None = None) -> list[Request]:
         """The recent requests of clients, oldest first."""

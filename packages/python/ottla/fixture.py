@@ -94,7 +94,7 @@ def _one_test(broker: Broker) -> Iterator[None]:
         yield
     finally:
         _sections.judged.remove(broker)
-        broker._has_added_rules = False
+        broker._has_added_rules, broker._unjudged = False, []
 
 
 @pytest.fixture
