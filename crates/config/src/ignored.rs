@@ -78,7 +78,9 @@ pub fn unknown_override(config: &Config) -> Option<String> {
 /// Describes the first setting of a test that is unknown, and resembles a known one. Other unknown keys
 /// may be meant for Kafka's plugins or for another vendor's broker.
 pub fn mistyped_override(config: &Config) -> Option<String> {
-    let (key, meant) = unknown_overrides(config).find_map(|(key, meant)| Some((key, meant?)))?;
+    let names = || table().of(Scope::Broker).map(|definition| definition.name);
+    let (key, meant) = unknown_overrides(config)
+        .find_map(|(key, _)| nearest::slip_of(&key, names()).map(|meant| (key, meant)))?;
     Some(format!("The broker has no setting {key}. Did you mean {meant}?"))
 }
 
