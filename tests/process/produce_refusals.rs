@@ -218,3 +218,10 @@ fn a_duplicate_in_a_file_of_topics_is_named_with_its_line() {
     let text = done.out + &done.err;
     assert!(done.code != Some(0) && text.contains("line 4: line 1 has a already"), "{text}");
 }
+
+#[test]
+fn a_dry_run_promises_no_topic_that_the_broker_would_not_create() {
+    Tools::start(&[]).run("produce t -p 5 --dry-run", "a\n").fails(2, "no partition 5");
+    let tools = Tools::start(&["auto.create.topics.enable=false"]);
+    tools.run("produce t --dry-run", "a\n").fails(1, "does not exist");
+}

@@ -211,6 +211,11 @@ impl<'p> WritePlan<'p> {
         self.topic.open(producer, self.options.partition, &mut self.findings)
     }
 
+    /// Fails if the topic is missing and would not be created as the records need it. It changes nothing.
+    pub fn preview_open<T>(&self, producer: &Producer<T>) -> Result<()> {
+        self.topic.preview_open(producer, self.options.partition)
+    }
+
     /// Accepts a problem from now on.
     pub fn allow(&mut self, problem: Problem) {
         self.findings.allowed.push(problem);

@@ -9,6 +9,7 @@ use ottla_formats::placement::{KeyPlacer, KeySample, MAX_PARTITIONS};
 use ottla_formats::reader::check_partition;
 use ottla_formats::schemas::{Part, SchemaId};
 use ottla_formats::timestamps::Timestamps;
+use ottla_metadata::cluster::is_internal_topic;
 use ottla_protocol::ErrorCode;
 use ottla_types::{SortedMap, Timestamp};
 
@@ -168,13 +169,7 @@ impl Topic {
             return Ok(());
         }
         let name = &self.name;
-        if self.is_new
-            && let Some(partition @ 1..) = partition
-            && default_count(&mut producer.client().fork(), name).is_some_and(|it| partition >= it)
-        {
-            let reason = format!("{name} does not exist, and would get no partition {partition}");
-            return Err(Problem::MissingTopic(Some(partition)).error(reason));
-        }
+        self.check_new_partition(producer, partition)?;
         producer.connect().map_err(|error| match error.code() {
             Some(ErrorCode::UnknownTopicOrPartition) if self.is_new => Problem::MissingTopic(None)
                 .error(format!("Topic '{name}' does not exist, and the broker has not created it")),
@@ -187,6 +182,32 @@ impl Topic {
         let partition = partition.unwrap_or(0);
         check_partition(partition, producer.partition_count())
             .map_err(|reason| Problem::MissingPartition(partition).error(reason))
+    }
+
+    fn check_new_partition<T>(&self, producer: &Producer<T>, partition: Option<i32>) -> Result<()> {
+        let name = &self.name;
+        if self.is_new
+            && let Some(partition @ 1..) = partition
+            && default_count(&mut producer.client().fork(), name).is_some_and(|it| partition >= it)
+        {
+            let reason = format!("{name} does not exist, and would get no partition {partition}");
+            return Err(Problem::MissingTopic(Some(partition)).error(reason));
+        }
+        Ok(())
+    }
+
+    /// Fails where [`Self::open`] or the first write would, as far as the user may find that out.
+    pub fn preview_open<T>(&self, producer: &Producer<T>, partition: Option<i32>) -> Result<()> {
+        if is_internal_topic(&self.name) {
+            return Err(ClientError::from(ErrorCode::InvalidTopicException).into());
+        }
+        self.check_new_partition(producer, partition)?;
+        if self.is_new && creates_topics(&mut producer.client().fork()) == Some(false) {
+            let reason =
+                format!("Topic '{}' does not exist, and the broker creates none", self.name);
+            return Err(Problem::MissingTopic(None).error(reason));
+        }
+        Ok(())
     }
 
     /// Returns the number of partitions that the topic has, or will have for the records so far.
@@ -392,4 +413,13 @@ fn set_config(client: &Client, topic: &str, name: &str, value: &str) -> Result<(
 /// Returns the number of partitions that the broker would give to this new topic.
 fn default_count(client: &mut Client, topic: &str) -> Option<i32> {
     create_one(client, &NewTopic::named(topic), Mode::Preview).ok()?.partitions
+}
+
+/// Returns a broker's `auto.create.topics.enable`, if the user may read it.
+fn creates_topics(client: &mut Client) -> Option<bool> {
+    client.find_nodes().ok()?;
+    let broker = Resource::Broker(client.brokers().keys().next()?.to_string());
+    let entries = configs::describe(client, &[broker], false).ok()?.pop()?;
+    let entry = entries.iter().find(|entry| *entry.name == *"auto.create.topics.enable")?;
+    entry.value.as_deref()?.parse().ok()
 }

@@ -223,6 +223,9 @@ impl ItemSender for RecordSender<'_> {
         producer: &mut Producer<usize>,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
+        if self.dry_run.is_some() {
+            self.plan.preview_open(producer).map_err(|it| failure_of_topic(it, self.topic))?;
+        }
         // Choices that are left belong to records that were refused.
         self.plan.take_choices();
         let (topic, gap) = (self.topic, self.plan.finish(producer, SEARCH_LIMIT, 0));
