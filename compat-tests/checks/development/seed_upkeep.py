@@ -58,8 +58,11 @@ def avro_from_go_is_decoded_and_seeds_the_same_bytes(directory: Path, binary: Pa
 
 
 def the_masking_recipe_covers_keys_headers_and_values(directory: Path, binary: Path) -> None:
+    def nested(text: str) -> str:
+        return json.dumps({"inner": json.dumps({"note": text})})
+
     address = b"\xff\x10dan@corp.example"
-    others = [{"key": "zoe@corp.example", "headers": {"from": "Zoë <zoe@corp.example>"}, "value": '{"note": "to\\nzo\\u00eb@corp.example"}'},
+    others = [{"key": "zoe@corp.example", "headers": {"from": "Zoë <zoe@corp.example>"}, "value": nested("to\nzoë@почта.рф ?e=zoe%40corp.example")},
               {"value": "binary", "headers": {"from": {"base64": base64.b64encode(address).decode()}}}]
     folder = USERS | {"topics.txt": USERS["topics.txt"] + "z:3\n", "records/z.jsonl": "".join(json.dumps(it) + "\n" for it in others)}
     with serving([binary, "--temporary", "--seed", write_folder(directory / "source", folder)], directory / "log") as source:
@@ -73,7 +76,7 @@ def the_masking_recipe_covers_keys_headers_and_values(directory: Path, binary: P
         masked = [it and re.sub(r"(\w+)@corp\.example", lambda match: f"{aliases[match[1]]}@example.com", it) for it in PLAIN]
         same(values(binary, copy, "plain"), masked, "the plain records")
         shown = tool(binary, "consume", "z", "-b", copy["bootstrap_servers"], "--stop-at-end", "--format", "%k %h %s").stdout
-        same(shown, 'user1@example.com from=Zoë <user1@example.com> {"note": "to\\nuser5@example.com"}', "the key and the header")
+        same(shown, "user1@example.com from=Zoë <user1@example.com> " + nested("to\nuser5@example.com ?e=user1%40example.com"), "the key, header and value")
 
 
 def an_export_undoes_edits_only_on_request(directory: Path, binary: Path) -> None:
