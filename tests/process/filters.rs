@@ -154,3 +154,39 @@ fn keys_that_are_large_numbers_need_no_registry() {
     let done = tools.run("consume t -e --key 1790000000123", "");
     assert_eq!((done.code, &*done.out, &*done.err), (Some(0), "b\n", ""));
 }
+
+#[test]
+fn what_one_topic_or_key_decodes_says_nothing_about_other_values() {
+    let registry = Registry::start();
+    registry.run("schemas register t-value - -t avro", AVRO).ok();
+    let (valid, unknown) = ("\0\0\0\0\x01\x08Zoë", "\0\0\0\0\x63lost");
+    registry.run("produce t --lines --raw value", valid).ok();
+    registry.run("produce u --lines -K : --raw key,value", &format!("{valid}:{unknown}")).ok();
+    for line in ["consume t u -e --where name=Ada", r#"consume u -e --search Zoë --where name=Ada"#]
+    {
+        registry.run(line, "").fails(1, "could be decoded in u.");
+    }
+}
+
+#[test]
+fn the_numbers_of_one_topic_do_not_hide_the_short_keys_of_another() {
+    let registry = Registry::start();
+    let longs = String::from_iter((0..150).map(|it| format!("{}:a\n", 1_790_000_000_000_i64 + it)));
+    registry.run("produce a -K : --key-type long", &longs).ok();
+    registry.run("schemas register b-key - -t avro", r#""string""#).ok();
+    // With its schema id, this key has eight bytes.
+    registry.run("produce b --lines -K : --raw key", "\0\0\0\0\x01\x04no:found").ok();
+    assert_eq!(registry.out("consume a b -e --key no"), "found\n");
+    registry.run("produce c --lines -K : --raw key", "\0\0\0\0\x63\x04no:hidden").ok();
+    registry.run("consume c -e --key no --decode", "").fails(1, "could be decoded in c.");
+}
+
+#[test]
+fn a_field_cannot_be_searched_if_no_value_can_be_read() {
+    let tools = Tools::start(&[]);
+    tools.run("produce t --lines", "\x12\x07timeout").ok();
+    tools.run("consume t -e --where error=timeout", "").fails(1, "cannot be searched");
+    tools.run("consume t -e --where error&&error=timeout", "").fails(0, "None of the searched");
+    tools.run("produce t", "{}").ok();
+    tools.run("consume t -e --where error=timeout", "").fails(0, "None of the searched");
+}

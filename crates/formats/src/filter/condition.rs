@@ -277,8 +277,13 @@ fn take_operand(text: &str) -> Result<(Operand, &str), String> {
     }
     match text[..text.len() - rest.len()].trim_start() {
         "" => Err("A value is missing, or needs quotes. Write \"\" for an empty text".into()),
-        value if ["not null", "not true", "not false"].contains(&&*value.to_lowercase()) => {
-            Err(format!("To negate a comparison, use !=. For the text “{value}”, add quotes"))
+        value
+            if ["not null", "not true", "not false", "is null", "is not null"]
+                .contains(&&*value.to_lowercase()) =>
+        {
+            Err(format!(
+                "To negate a comparison, use !=, as in state!=null. For the text “{value}”, add quotes"
+            ))
         }
         value => Ok((Operand::new(value.to_owned(), false), rest)),
     }

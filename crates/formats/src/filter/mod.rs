@@ -54,7 +54,8 @@ pub struct Filter {
     evidence: Vec<Evidence>,
     /// The schemas that the evidence includes.
     schema_ids: SortedSet<SchemaId>,
-    has_seen_values: bool,
+    /// This is `None` before the first value, and true once a value was decoded, or was a JSON object or array.
+    has_read_value: Option<bool>,
 }
 
 /// A sentence about a search. It is not escaped for a terminal.
@@ -140,7 +141,7 @@ impl Filter {
         let text = SearchText::new(&query.text);
         let evidence = field.iter().flat_map(|it| &it.paths).map(Evidence::new).collect();
         let schema_ids = SortedSet::new();
-        Ok(Self { query, text, header, field, evidence, schema_ids, has_seen_values: false })
+        Ok(Self { query, text, header, field, evidence, schema_ids, has_read_value: None })
     }
 
     /// Returns the filter for fields as it was parsed.
@@ -164,14 +165,15 @@ impl Filter {
         let mismatches = filters.iter().filter_map(Self::type_mismatch);
         let mut remarks = Vec::from_iter(mismatches.map(Remark::Doubt));
         for Unseen { path, typo } in filters.iter().flat_map(Self::unseen) {
-            let remark = match typo {
-                Some(text) if !filters.iter().any(|it| it.tests_existence(&path)) => {
-                    Remark::Doubt(text)
-                }
-                _ if filters.iter().any(|it| it.has_seen_values) => {
-                    Remark::Note(typos::unseen(&path))
-                }
-                _ => continue,
+            let is_optional = filters.iter().any(|it| it.tests_existence(&path));
+            let remark = match (typo, filters.iter().filter_map(|it| it.has_read_value).max()) {
+                (Some(text), _) if !is_optional => Remark::Doubt(text),
+                (_, Some(false)) if !is_optional => Remark::Doubt(format!(
+                    "None of the searched values is a JSON object or has a schema that can be used, \
+                     so the field '{path}' cannot be searched."
+                )),
+                (_, Some(_)) => Remark::Note(typos::unseen(&path)),
+                (_, None) => continue,
             };
             if !remarks.contains(&remark) {
                 remarks.push(remark);
@@ -208,6 +210,11 @@ impl Filter {
     pub fn reads(&self, part: Part) -> bool {
         !self.text.is_empty()
             || if part == Part::Key { self.query.key.is_some() } else { self.field.is_some() }
+    }
+
+    /// Returns true if the filter asks for a key that no binary number can be.
+    pub fn seeks_other_key(&self) -> bool {
+        self.query.key.as_ref().is_some_and(|key| key.parse::<i64>().is_err())
     }
 
     /// Returns true if the filter can match this part if it is a binary number, which has no fields.
@@ -280,7 +287,8 @@ impl Filter {
         // A field counts as seen even if the record fails another filter.
         let has_sought_fields = self.seeks_fields().then(|| {
             let has_fields = self.has_fields(document);
-            self.has_seen_values |= record.value.is_some();
+            let is_read = record.value.map(|_| decoded[1].is_some() || document().is_container());
+            self.has_read_value = self.has_read_value.max(is_read);
             self.missing_evidence().for_each(|it| it.add_record(document(), decoded[1].is_some()));
             has_fields
         });

@@ -61,7 +61,8 @@ impl Evidence {
         }
         // `error.code` and `address.country.code` have nothing to do with each other.
         let found = found.iter().copied();
-        own == last && (is_within(names.clone(), found.clone()) || is_within(found.clone(), names))
+        own.eq_ignore_ascii_case(last)
+            && (is_within(names.clone(), found.clone()) || is_within(found.clone(), names))
             || found.len() == 1 && is_similar(&self.path, last)
     }
 
@@ -89,7 +90,7 @@ fn is_within<'n>(
     mut short: impl Iterator<Item = &'n str>,
     mut long: impl Iterator<Item = &'n str>,
 ) -> bool {
-    short.all(|name| long.any(|other| other == name))
+    short.all(|name| long.any(|other| other.eq_ignore_ascii_case(name)))
 }
 
 /// Returns true if two names differ only in case and separators, and in at most one slip of a letter.
@@ -135,6 +136,7 @@ mod tests {
             ("userName", "user_name"),
             ("user.name", "user_name"),
             ("city", "customer.city"),
+            ("City", "customer.city"),
             ("custmer.citi", "customer.city"),
             ("$.item[0].sku", "items.sku"),
             ("payload.customer.city", "customer.city"),

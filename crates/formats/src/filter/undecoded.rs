@@ -59,6 +59,8 @@ pub fn is_long(bytes: &[u8]) -> bool {
 #[derive(Default)]
 struct Usage {
     has_decoded: bool,
+    /// A record might have given another result if this part had been decoded.
+    may_matter: bool,
     /// The number of records without a schema id. They are poison only beside decoded ones.
     plain: u64,
     /// The partition and offset of the first of them.
@@ -72,8 +74,6 @@ pub struct Undecoded {
     failed: u64,
     /// The sentence about the first of them.
     example: Option<String>,
-    /// One of them might have given another result if it had been decoded.
-    may_matter: bool,
 }
 
 impl Undecoded {
@@ -92,10 +92,11 @@ impl Undecoded {
         let has_failed =
             attempts.iter().any(|it| matches!(it, Attempt::Poison(_) | Attempt::Unavailable(_)));
         self.failed += u64::from(has_failed);
-        self.may_matter |= has_failed && may_matter;
         let mut result = Ok(());
         for (part, attempt) in Part::BOTH.into_iter().zip(attempts) {
             let usage = &mut usages[part as usize];
+            usage.may_matter |=
+                may_matter && matches!(attempt, Attempt::Poison(_) | Attempt::Unavailable(_));
             let sentence = |text: &str| about(part, (topic, partition, offset), text);
             match attempt {
                 Attempt::Decoded => usage.has_decoded = true,
@@ -125,8 +126,8 @@ impl Undecoded {
         self.topics.keys().map(String::as_str).filter(|it| self.has_decoded(it, Part::Value))
     }
 
-    /// Counts the records that were `used`, such as "searched", as bytes. It is a doubt if none with a schema
-    /// id was decoded, because the registry is then likely the wrong one.
+    /// Counts the records that were `used`, such as "searched", as bytes. It is a doubt if a topic has none
+    /// with a schema id that was decoded, because the registry is then likely the wrong one.
     pub fn remark(&self, used: &str) -> Option<Remark> {
         let (mut count, mut example) = (self.failed, self.example.clone());
         for (topic, usages) in &self.topics {
@@ -143,10 +144,15 @@ impl Undecoded {
             (example?, if count == 1 { ("record", "was") } else { ("records", "were") });
         let text =
             format!("{count} {noun} could not be decoded, and {verb} {used} as bytes. {example}");
-        let has_decoded = self.topics.values().flatten().any(|it| it.has_decoded);
-        Some(match self.may_matter && !has_decoded {
-            true => Remark::Doubt(format!("{text} No record with a schema id could be decoded.")),
-            false => Remark::Note(text),
+        // Binary keys often begin like a schema id, so decoded values speak for the keys too.
+        let is_unread = |[key, value]: &[Usage; 2]| {
+            !value.has_decoded && (value.may_matter || key.may_matter && !key.has_decoded)
+        };
+        Some(match self.topics.iter().find(|(_, usages)| is_unread(usages)) {
+            Some((topic, _)) => Remark::Doubt(format!(
+                "{text} No record with a schema id could be decoded in {topic}."
+            )),
+            None => Remark::Note(text),
         })
     }
 }

@@ -25,7 +25,7 @@ use crate::{Console, Failure};
 
 /// A terminal shows this in front of a key or value that cannot be decoded.
 const MARK: &str = "[not decoded] ";
-/// After this many numbers in a row, the registry is no longer asked about the ids that they begin with.
+/// After this many numbers in a row in a topic, the registry is no longer asked about the ids that they begin with.
 const MAX_LOOKED_UP_NUMBERS: u32 = 100;
 const LACKS_ID: &str = "has no schema id, although the topic uses a schema.";
 /// Only this many records are named. Further ones are counted.
@@ -96,8 +96,9 @@ pub struct Decoding {
     usages: [SortedMap<String, Usage>; 2],
     left_out: u64,
     marked: Undecoded,
-    /// For keys and for values, how many in a row have turned out to be numbers.
-    numbers: [u32; 2],
+    /// For the keys and the values of each topic, how many in a row have turned out to be numbers. A part that
+    /// has been decoded has no count.
+    numbers: [SortedMap<String, Option<u32>>; 2],
     /// Why a schema that may well exist was not available.
     registry_error: Option<RegistryError>,
     /// False if nobody has named or announced a registry, so that there may be none.
@@ -118,7 +119,7 @@ impl Decoding {
             usages: Default::default(),
             left_out: 0,
             marked: Undecoded::default(),
-            numbers: [0; 2],
+            numbers: Default::default(),
             registry_error: None,
             expects_registry: LazyCell::new(Box::new(move || expects_registry(&client, &config))),
         }
@@ -159,6 +160,15 @@ impl Decoding {
         let (mut attempts, mut shown) = (<[Attempt; 2]>::default(), [None, None]);
         let mut was_requested = false;
         for part in Part::BOTH.into_iter().filter(|part| !omitted[*part as usize]) {
+            // A long can begin with the id of any schema, and even fit it.
+            if part == Part::Key
+                && !self.is_requested_for(part)
+                && record.key.is_some_and(is_long)
+                && !self.marked.has_decoded(&name.topic, part)
+                && self.expects_schema(name, record, part) != Ok(true)
+            {
+                continue;
+            }
             let Reading { mut attempt, decoded, .. } =
                 self.read(name, record, part, self.notation, true, true);
             if self.is_requested
@@ -210,16 +220,22 @@ impl Decoding {
             };
             return Reading { attempt, decoded, schema: None };
         }
-        let numbers = self.numbers[part as usize];
-        if may_be_number && numbers >= MAX_LOOKED_UP_NUMBERS && is_long(bytes) {
+        let numbers = self.numbers[part as usize].get(&*name.topic).copied().unwrap_or(Some(0));
+        if may_be_number && numbers >= Some(MAX_LOOKED_UP_NUMBERS) && is_long(bytes) {
             return Reading::default();
         }
         let found = self.by_registry(&name.topic, record, part, notation, is_strict);
         let expects_registry = || *self.expects_registry;
         let attempt = Attempt::of(record, part, found.as_ref(), may_be_number, &expects_registry);
         let Some(found) = found else { return Reading { attempt, ..Reading::default() } };
-        self.numbers[part as usize] =
-            if matches!(attempt, Attempt::Skipped) { numbers + 1 } else { 0 };
+        if let Some(count) = numbers {
+            let count = match attempt {
+                Attempt::Decoded => None,
+                Attempt::Skipped => Some(count + 1),
+                _ => Some(0),
+            };
+            self.numbers[part as usize].insert(name.topic.to_string(), count);
+        }
         match found.json {
             Ok(json) => {
                 let (is_protobuf, type_name) = (found.message.is_some(), found.type_name);

@@ -119,7 +119,7 @@ impl Filtering {
         let (mut key, mut value) = <(Reading, Reading)>::default();
         let mut texts = [None, None];
         if has_headers && (self.key.is_some() || self.search.is_some()) {
-            key = decoding.for_filter(name, record, Part::Key, true);
+            key = self.read_key(name, record, decoding);
             texts[0] = text(&mut key, record.key);
         }
         let is_candidate = has_headers && self.has_key(record, texts[0].as_deref());
@@ -155,10 +155,22 @@ impl Filtering {
         decoding: Option<&mut Decoding>,
     ) -> bool {
         let Some(decoding) = decoding.filter(|_| self.key.is_some()) else { return false };
-        let mut key = decoding.for_filter(name, record, Part::Key, true);
+        let mut key = self.read_key(name, record, decoding);
         // A key that cannot be decoded is left to `accepts`, which reports it.
         !matches!(key.attempt, Attempt::Poison(_) | Attempt::Unavailable(_))
             && !self.has_key(record, text(&mut key, record.key).as_deref())
+    }
+
+    /// A key that cannot be decoded passes for a number, unless the user has asked for a decoded key.
+    fn read_key(
+        &self,
+        name: &TopicPartition,
+        record: &Record<'_>,
+        decoding: &mut Decoding,
+    ) -> Reading {
+        let needs_schema =
+            decoding.is_requested && self.key.as_ref().is_some_and(Filter::seeks_other_key);
+        decoding.for_filter(name, record, Part::Key, !needs_schema)
     }
 
     fn has_key(&mut self, record: &Record<'_>, text: Option<&str>) -> bool {
