@@ -179,6 +179,13 @@ fn a_streams_group_loses_only_its_internal_topics() {
     tools.out(&format!("{reset} --delete-internal-topic g-counts-changelog"));
     assert_eq!(lag(), 3);
     assert_eq!(tools.out("topics list --exclude-internal"), "t\n");
+    // An application that has committed nothing can still have state.
+    tools.out("topics create g-counts-changelog -p 3");
+    tools.out("streams-groups delete-offsets g --all-input-topics");
+    tools.out(&format!("{} --delete-all-internal-topics", reset.replace(" g ", " --all-groups ")));
+    assert_eq!(tools.out("topics list --exclude-internal"), "t\n");
+    let other_type = "share-groups reset-offsets g --topic t --to-latest --create --dry-run";
+    tools.run(other_type, "").fails(1, "is a streams group");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::schemas::Registry;
-use crate::tools::Tools;
+use crate::tools::{Tools, finish, ottla};
 
 #[test]
 fn a_dry_run_prints_the_steps_and_changes_nothing() {
@@ -101,4 +101,29 @@ fn a_verb_waits_for_the_quota_and_kafkas_tool_does_not() {
     tools.out("topics create b -p 500");
     let refused = tools.run("topics --create --topic d", "");
     assert!(refused.code == Some(1) && refused.out.contains("quota"), "{refused:?}");
+}
+
+#[test]
+fn refused_partitions_leave_the_settings_unchanged() {
+    let tools = Tools::with_topic();
+    let line = "topics alter t -p 4 --replica-assignment 1,1,1,9 -c retention.ms=1";
+    tools.run(line, "").fails(1, "got no new partitions");
+    assert_eq!(tools.json("topics describe t")[0]["configs"]["retention.ms"], "-1");
+}
+
+#[test]
+fn a_deletion_whose_response_is_lost_succeeds() {
+    let tools = Tools::start(&["ottla.faults.enable=true", "ottla.http.listener=127.0.0.1:0"]);
+    tools.out("topics create t");
+    tools.out("faults lose-response DeleteTopics --times 1");
+    tools.out("topics delete t");
+    assert_eq!(tools.json("topics list"), json!([]));
+}
+
+#[test]
+fn a_verb_for_a_part_gets_no_tip_to_delete_the_whole() {
+    for line in ["topics delete-records t", "topics delete-config t", "schemas delete-version s"] {
+        let refused = finish(&mut ottla(line), "");
+        assert!(refused.code == Some(2) && !refused.err.contains("'delete'"), "{refused:?}");
+    }
 }

@@ -4,14 +4,18 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_network::exchange::Exchange;
+use ottla_protocol::RawTaggedField;
 use ottla_protocol::messages::api_versions_response::ApiVersionsResponse;
+use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_protocol::{Message, Request};
 
 use super::link::{
     Body, Encode, Encoded, Expectation, Link, Reply, decode, encode_up_to, version_of,
 };
 use super::runtime::Runtime;
+use super::services::{Announcement, SERVICES_TAG};
 use super::{Address, Client, ClientError};
 
 /// A connection that is authenticated, and for which the API versions are known.
@@ -23,6 +27,19 @@ pub struct Connection {
 }
 
 impl Connection {
+    /// Asks the broker for its HTTP servers. Brokers other than Ottla announce nothing.
+    pub fn announcement(&mut self) -> Result<Option<Announcement>, ClientError> {
+        let mut request = DescribeClusterRequest::default();
+        request
+            .unknown_tagged_fields
+            .push(RawTaggedField { tag: SERVICES_TAG, data: Bytes::new() });
+        match self.call(&request) {
+            Ok(response) => Ok(Announcement::from_fields(&response.unknown_tagged_fields)),
+            Err(ClientError::Unserved(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Connects to the first address of the host that accepts, and makes the handshake.
     pub(super) fn open(client: &Client, address: &Address) -> Result<Self, ClientError> {
         let mut connection = Self::unopened(client, address);

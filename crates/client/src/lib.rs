@@ -47,7 +47,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{fmt, io};
 
-use bytes::Bytes;
 use ottla_network::client::Security;
 use ottla_protocol::messages::describe_cluster_request::DescribeClusterRequest;
 use ottla_protocol::messages::describe_cluster_response::{
@@ -62,7 +61,7 @@ use ottla_protocol::messages::metadata_request::{MetadataRequest, MetadataReques
 use ottla_protocol::messages::metadata_response::{
     MetadataResponse, MetadataResponseBroker, MetadataResponseTopic,
 };
-use ottla_protocol::{ErrorCode, RawTaggedField, Request, Str};
+use ottla_protocol::{ErrorCode, Request, Str};
 use ottla_system::sys::clock::Clock;
 use ottla_types::{Sort as _, SortedMap, SortedSet, uuid_text};
 use tokio::io::DuplexStream;
@@ -77,7 +76,6 @@ pub use self::read_only::READ_ONLY_SETTING;
 pub use self::route::is_loopback_host;
 use self::route::{Route, SEPARATE_TUNNELS};
 use self::runtime::Runtime;
-use self::services::{Announcement, SERVICES_TAG};
 
 /// Pause between retries; Kafka's `retry.backoff.ms`.
 const BACKOFF: Duration = Duration::from_millis(100);
@@ -593,19 +591,6 @@ impl Client {
     /// Returns how long the client waits for one response.
     pub fn request_timeout(&self) -> Duration {
         self.settings.request_timeout
-    }
-
-    /// Asks a broker for its HTTP servers. Brokers other than Ottla announce nothing.
-    pub fn announcement(&mut self) -> Result<Option<Announcement>, ClientError> {
-        let mut request = DescribeClusterRequest::default();
-        request
-            .unknown_tagged_fields
-            .push(RawTaggedField { tag: SERVICES_TAG, data: Bytes::new() });
-        match self.any()?.call(&request) {
-            Ok(response) => Ok(Announcement::from_fields(&response.unknown_tagged_fields)),
-            Err(ClientError::Unserved(_)) => Ok(None),
-            Err(error) => Err(error),
-        }
     }
 
     /// The clock.

@@ -63,6 +63,13 @@ impl ChangeOptions {
             plan.carry_out(client, if self.dry_run { Mode::Preview } else { Mode::Run })?;
         let errors = Vec::from_iter(outcome.gaps.iter().map(ToString::to_string));
         errors.iter().for_each(|error| console.gap(error));
+        // In a pipe, nothing else says that a command which has failed has changed these.
+        if self.is_plain() && !errors.is_empty() && !console.is_interactive() {
+            let configs = outcome.changes.iter().filter(|it| matches!(it, Change::Config { .. }));
+            configs.for_each(|change| {
+                console.note(&visible(&format!("This step was done: {change}")))
+            });
+        }
         if self.json || errors.is_empty() || !outcome.changes.is_empty() {
             self.print(&outcome.steps(), vec![("errors", errors.into())], console)?;
         }

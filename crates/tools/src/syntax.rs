@@ -278,9 +278,14 @@ fn drop_wider_tips(error: &mut clap::Error) {
         error.remove(ContextKind::SuggestedArg);
     }
     let mut verbs = context(error, ContextKind::SuggestedSubcommand);
-    if verbs.iter().any(|verb| verb.ends_with("-offsets")) {
+    // `delete-records` and `delete-version` mean a part of what `delete` removes.
+    let typed = context(error, ContextKind::InvalidSubcommand).concat();
+    if typed.contains(['-', '_']) || verbs.iter().any(|verb| verb.ends_with("-offsets")) {
         verbs.retain(|verb| verb != "delete");
-        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(verbs));
+        error.remove(ContextKind::SuggestedSubcommand);
+        if !verbs.is_empty() {
+            error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(verbs));
+        }
     }
 }
 

@@ -39,10 +39,20 @@ pub fn compare(
                 return Ok(true);
             }
         }
-        let reason = format!(
-            "An earlier run was stopped after {written} of the {records} records of {name}. {}",
-            advice_to_load_again(std::slice::from_ref(name))
-        );
+        let advice = advice_to_load_again(std::slice::from_ref(name));
+        let reason = match (present.has_load_mark(), written) {
+            (true, _) => format!(
+                "An earlier run was stopped after {written} of the {records} records of {name}. {advice}"
+            ),
+            (false, 0) => {
+                format!("{name} was created meanwhile, but no run has loaded its records. {advice}")
+            }
+            // Those records may be an application's.
+            (false, _) => format!(
+                "Another client has created {name} meanwhile, and has written {written} records to it, so \
+                 the folder's {records} were not loaded."
+            ),
+        };
         plan.obstacles.push(Obstacle::Topic(topic, reason));
     }
     Ok(false)

@@ -67,6 +67,10 @@ impl ConfigPlan {
         Ok(plan)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.values.is_empty()
+    }
+
     fn changes(&self, resource: &Resource, entries: Option<&[Entry]>) -> Vec<Change> {
         let change = |(key, value): &(String, Option<String>)| {
             let entry = entries.and_then(|all| find(all, key));

@@ -140,16 +140,6 @@ impl Plan {
         }
     }
 
-    /// Returns a sentence for each change.
-    pub fn steps(&self) -> Vec<String> {
-        let topics = ottla_client::leaders::by_topic(&self.offsets).into_iter();
-        let steps = topics.map(|(topic, partitions)| {
-            let partitions = in_partitions(partitions.len());
-            format!("Delete the offsets of the group {} {partitions} of {topic}.", self.group)
-        });
-        steps.collect()
-    }
-
     /// Deletes the offsets.
     pub fn run(self, client: &mut Client) -> Outcome {
         let Self { group, kind, targets: mut results, .. } = self;
@@ -179,4 +169,13 @@ impl Plan {
         }
         Outcome { failure: deleted.err(), is_partial, results }
     }
+}
+
+/// Returns a sentence for each topic in which a group loses these offsets.
+pub fn steps(group: &str, offsets: &SortedSet<TopicPartition>) -> Vec<String> {
+    let steps = ottla_client::leaders::by_topic(offsets).into_iter().map(|(topic, partitions)| {
+        let partitions = in_partitions(partitions.len());
+        format!("Delete the offsets of the group {group} {partitions} of {topic}.")
+    });
+    steps.collect()
 }

@@ -93,18 +93,31 @@ impl AlterPlan {
     }
 }
 
+impl AlterPlan {
+    fn grow(&self, client: &mut Client, mode: Mode, outcome: &mut Outcome) {
+        let Some(growth) = &self.growth else { return };
+        let new = Vec::from_iter(self.topics.iter().map(|(name, old)| growth.of(name, *old)));
+        for ((topic, from), result) in self.topics.iter().zip(add_partitions(client, &new, mode)) {
+            let (topic, from, to) = (topic.clone(), *from, growth.total());
+            outcome.add(vec![Change::AddPartitions { topic, from, to }], result);
+        }
+    }
+}
+
 impl Plan for AlterPlan {
     fn carry_out(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
+        // A command that fails should not have shortened a retention.
+        if mode != Mode::Preview && !self.configs.is_empty() {
+            let mut trial = Outcome::default();
+            self.grow(client, Mode::Preview, &mut trial);
+            if !trial.gaps.is_empty() {
+                return Ok(Outcome { changes: Vec::new(), ..trial });
+            }
+        }
         let mut outcome = self.configs.carry_out(client, mode)?;
         // Partitions cannot be removed again, so they are added only if the configs are accepted.
-        if let Some(growth) = self.growth.as_ref().filter(|_| outcome.gaps.is_empty()) {
-            let new = Vec::from_iter(self.topics.iter().map(|(name, old)| growth.of(name, *old)));
-            for ((topic, from), result) in
-                self.topics.iter().zip(add_partitions(client, &new, mode))
-            {
-                let (topic, from, to) = (topic.clone(), *from, growth.total());
-                outcome.add(vec![Change::AddPartitions { topic, from, to }], result);
-            }
+        if outcome.gaps.is_empty() {
+            self.grow(client, mode, &mut outcome);
         }
         Ok(outcome)
     }

@@ -1,7 +1,5 @@
 //! The plans that delete topics, or only their records.
 
-use std::time::Duration;
-
 use ottla_client::leaders::Results;
 use ottla_client::offsets::{LATEST, LogOffsets, delete_records, log_offsets};
 use ottla_client::{Client, ClientError};
@@ -9,14 +7,12 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_types::{SortedMap, TopicId, TopicPartition};
 
-use super::protect_registry;
 use super::requests::delete_exactly;
+use super::{OPTIONAL_LOOKUP_TIMEOUT, protect_registry};
 use crate::change::Change;
 use crate::configs::{self, Resource};
 use crate::plan::{Mode, Outcome, Plan, PlanError};
 
-/// A preview waits this long for the leaders' offsets, so that an offline partition does not hold it up.
-const COUNTING_TIMEOUT: Duration = Duration::from_secs(3);
 const NOT_DELETABLE: &str = "The topic's cleanup.policy does not include delete. Delete the topic \
                              instead, or set cleanup.policy=compact,delete first.";
 const INTERNAL: &str = "It is an internal topic.";
@@ -40,8 +36,9 @@ impl Topics {
     }
 
     fn offsets(&self, client: &Client) -> Result<Results<LogOffsets>, ClientError> {
-        let names = self.0.iter().flat_map(partitions).collect();
-        log_offsets(&mut client.fork_with_timeout(COUNTING_TIMEOUT), &names, false)
+        let all = self.0.iter().flat_map(|topic| partitions(topic).zip(&topic.partitions));
+        let names = all.filter(|(_, it)| it.leader_id >= 0).map(|(name, _)| name).collect();
+        log_offsets(&mut client.fork_with_timeout(OPTIONAL_LOOKUP_TIMEOUT), &names, false)
     }
 }
 
@@ -53,7 +50,7 @@ fn logs_of(
     let log = |name: TopicPartition| match offsets.get(&name).cloned() {
         Some(Ok(log)) => Ok((name.partition, log)),
         Some(Err(error)) => Err((name, error)),
-        None => Err((name, ClientError::MissingResult)),
+        None => Err((name, ErrorCode::LeaderNotAvailable.into())),
     };
     partitions(topic).map(log).collect()
 }
@@ -100,6 +97,9 @@ impl Plan for DeletePlan {
         };
         let asked = Vec::from_iter(self.topics.0.iter().map(|topic| (name(topic), id(topic))));
         for (topic, result) in self.topics.0.iter().zip(delete_exactly(client, &asked, mode)) {
+            // The topic has existed, so another client has deleted it, or a request whose response was lost.
+            let is_gone = |it: &ClientError| it.code() == Some(ErrorCode::UnknownTopicOrPartition);
+            let result = result.or_else(|error| if is_gone(&error) { Ok(()) } else { Err(error) });
             outcome.add(vec![change(topic, None)], result);
         }
         Ok(outcome)

@@ -20,7 +20,8 @@ use super::visibility::{wait_for_deletion, wait_for_partition_counts};
 use crate::batches::{Response, send_all};
 use crate::plan::Mode;
 
-/// Kafka creates at most 10,000 partitions in one request.
+/// Kafka creates at most this many partitions in one request.
+const PARTITIONS_PER_REQUEST: usize = 10_000;
 const TOPICS_PER_REQUEST: usize = 100;
 /// The controller limits the number of metadata records that one request writes.
 const DELETIONS_PER_REQUEST: usize = 5000;
@@ -72,6 +73,11 @@ fn timeout_ms(client: &Client) -> i32 {
     (client.request_timeout() * 9 / 10).as_millis().try_into().unwrap_or(i32::MAX)
 }
 
+fn topics_per_request(most_partitions: Option<i32>) -> usize {
+    let most = most_partitions.and_then(|it| usize::try_from(it).ok()).unwrap_or(1).max(1);
+    (PARTITIONS_PER_REQUEST / most).clamp(1, TOPICS_PER_REQUEST)
+}
+
 fn by_name<'n>(indexes: &[usize], name: impl Fn(usize) -> &'n str) -> SortedMap<&'n str, usize> {
     indexes.iter().map(|index| (name(*index), *index)).collect()
 }
@@ -83,7 +89,8 @@ pub fn create(
     mode: Mode,
 ) -> Vec<Result<CreatedTopic, ClientError>> {
     let mut created = vec![CreatedTopic::default(); topics.len()];
-    let results = send_all(client, topics.len(), TOPICS_PER_REQUEST, mode, &mut |client, left| {
+    let per_request = topics_per_request(topics.iter().filter_map(|it| it.partitions).max());
+    let results = send_all(client, topics.len(), per_request, mode, &mut |client, left| {
         let request = CreateTopicsRequest {
             topics: left.iter().map(|index| creatable(&topics[*index])).collect(),
             timeout_ms: timeout_ms(client),
@@ -164,7 +171,8 @@ pub fn add_partitions(
         assignments: new.assignments.map(|all| all.iter().map(assignment).collect()),
         ..Default::default()
     };
-    let results = send_all(client, topics.len(), TOPICS_PER_REQUEST, mode, &mut |client, left| {
+    let per_request = topics_per_request(topics.iter().map(|it| it.count).max());
+    let results = send_all(client, topics.len(), per_request, mode, &mut |client, left| {
         let request = CreatePartitionsRequest {
             topics: left.iter().map(|index| growing(topics[*index])).collect(),
             timeout_ms: timeout_ms(client),

@@ -132,8 +132,8 @@ impl Comparison<'_, Resolution<'_>> {
         };
         // A reader takes a branch of the writer's own type before one that it could be promoted to.
         let own = candidates.iter().find(|it| self.rules.reader[**it].label() == writer.label());
-        if let Some(own) = own.filter(|_| self.rules.of_meanings) {
-            return self.require("", *own, writer_id);
+        if self.rules.of_meanings {
+            return self.require("", *own.unwrap_or(first), writer_id);
         }
         for other in others {
             if self.reads(*other, writer_id)? {

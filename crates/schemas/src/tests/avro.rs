@@ -163,7 +163,7 @@ fn a_logical_type_must_keep_the_meaning_of_values() {
             None => text.to_owned(),
         };
         let items = format!("['null',{{'type':'array','items':{kind}}}]");
-        valid(Format::Avro, &record("R", &items))
+        valid(Avro, &record("R", &items))
     };
     for [old, new, verdict] in rows(
         "long timestamp-millis | long timestamp-micros | changes
@@ -176,6 +176,7 @@ fn a_logical_type_must_keep_the_meaning_of_values() {
          bytes decimal | 'string' | changes
          string uuid | bytes decimal | changes
          long timestamp-millis | ['double',{'type':'long','logicalType':'timestamp-micros'}] | changes
+         int time-millis | [{'type':'long','logicalType':'time-micros'},'double'] | changes
          bytes decimal | {'type':'bytes','logicalType':'decimal','precision':12,'scale':0} | keeps
          'long' | long timestamp-millis | keeps
          int date | 'long' | keeps

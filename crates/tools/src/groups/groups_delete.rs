@@ -29,22 +29,28 @@ pub fn delete(
         _ => explained(error, kind, console.spelling),
     })?;
     plan.kept_topics.iter().try_for_each(|error| print_error(console, &error.to_string()))?;
-    let outcome = match options.dry_run {
+    let refused_topics = Vec::from_iter(plan.kept_topics.iter().map(ToString::to_string));
+    let mut outcome = match options.dry_run {
         true => Outcome { deleted: plan.groups, kept: plan.kept, kept_topics: Vec::new() },
         false => plan.run(client),
     };
-    let Outcome { deleted, kept, kept_topics } = &outcome;
     if !options.is_plain() {
+        let Outcome { deleted, kept, kept_topics } = &mut outcome;
+        for group in &mut *deleted {
+            group.internal_topics.retain(|topic| kept_topics.iter().all(|(it, _)| it != topic));
+        }
         let errors = kept
             .iter()
-            .chain(kept_topics)
+            .chain(&*kept_topics)
             .map(|(name, it)| format!("'{name}' cannot be deleted. {it}"));
-        let errors = Vec::from_iter(errors);
+        let mut errors = Vec::from_iter(errors);
         errors.iter().for_each(|error| console.gap(error));
+        errors.extend(refused_topics);
         let names = deleted.iter().map(|it| it.name.as_str()).collect();
         let steps = Vec::from_iter(deleted.iter().flat_map(GroupPlan::steps));
         return options.print(&steps, vec![("groups", names), ("errors", errors.into())], console);
     }
+    let Outcome { deleted, kept, kept_topics } = &outcome;
     for (topic, _) in kept_topics {
         console.error(&format!("Failed to delete internal topic: {topic}"))?;
     }

@@ -2,7 +2,7 @@
 
 use ottla_client::Client;
 use ottla_client::groups::GroupType;
-use ottla_operations::groups::delete_offsets::{Deletion, Outcome, Plan};
+use ottla_operations::groups::delete_offsets::{Deletion, Outcome, Plan, steps};
 use ottla_operations::groups::{Error, TopicScope};
 
 use super::group_options::{cell, print_error, topic_scopes};
@@ -45,7 +45,7 @@ pub fn delete(
         )),
         _ => explained(error, kind, console.spelling),
     })?;
-    let (steps, mut offsets, mut errors) = (plan.steps(), plan.offsets.clone(), Vec::new());
+    let (mut offsets, mut errors) = (plan.offsets.clone(), Vec::new());
     if !change.dry_run && (as_in_kafka || !offsets.is_empty()) {
         let outcome = plan.run(client);
         if !change.json {
@@ -64,7 +64,7 @@ pub fn delete(
     errors.iter().for_each(|error| console.gap(error));
     let fields =
         vec![("group", group.into()), ("partitions", partitions), ("errors", errors.into())];
-    change.print(&steps, fields, console)
+    change.print(&steps(group, &offsets), fields, console)
 }
 
 fn print(

@@ -230,7 +230,7 @@ fn ask_with(client: &mut Client, settings: &ClientSettings) -> Answer {
     };
     let address = connection.address();
     let host = map.get(address).unwrap_or(address).0.clone();
-    match client.announcement() {
+    match connection.announcement() {
         Ok(announcement) => Answer::Broker(host, announcement),
         Err(error) => Answer::Failed(error),
     }

@@ -5,9 +5,10 @@
 
 mod position;
 
-use ottla_client::groups::{Group, GroupType, commit, commit_each, describe_as};
+use ottla_client::groups::{Group, GroupType, commit, commit_each, describe_any, describe_as};
 use ottla_client::offsets::{list_offsets, log_offsets};
 use ottla_client::{Client, ClientError, share_groups, streams_groups};
+use ottla_protocol::ErrorCode;
 use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
 use self::position::Logs;
@@ -127,7 +128,7 @@ impl Plan {
                 })
             });
             match planned {
-                Ok(group) if group.moves.is_empty() => {}
+                Ok(group) if group.moves.is_empty() && group.internal_topics.is_empty() => {}
                 Ok(group) => plan.groups.push(group),
                 Err(error) => {
                     let ends = !error.concerns_one_group();
@@ -149,7 +150,8 @@ impl Plan {
                     "Reset the offsets of the group {name} {}.",
                     in_partitions(moves.len())
                 );
-                [reset].into_iter().chain(streams::steps(internal_topics))
+                let reset = (!moves.is_empty()).then_some(reset);
+                reset.into_iter().chain(streams::steps(internal_topics))
             });
         steps.collect()
     }
@@ -270,7 +272,16 @@ impl<'r> Idle<'r> {
             }
             (Ok(found), _) => (found.kind, true),
             (Err(error), _) if !is_missing(&error) => return Err(Error::NotDescribed(error)),
-            (Err(_), Some(kind)) if reset.creates => (kind, false),
+            (Err(_), Some(kind)) if reset.creates => {
+                if !reset.as_in_kafka
+                    && let Ok(other) = describe_any(client, name)
+                {
+                    let text =
+                        format!("Group {name} is a {} group.", other.kind.name().to_lowercase());
+                    return Err(ClientError::refused(ErrorCode::GroupIdNotFound, text).into());
+                }
+                (kind, false)
+            }
             (Err(_), kind) => return Err(Error::NoSuchGroup { group, kind }),
         };
         let has_topology = exists && kind == GroupType::Streams;
@@ -303,6 +314,10 @@ impl<'r> Idle<'r> {
             let is_foreign = self.kind == GroupType::Streams && !names.iter().all(is_read);
             return if is_foreign { Err(Error::NotInput(group())) } else { Ok(names) };
         }
+        if self.kind == GroupType::Streams && self.topology.is_none() && reset.as_in_kafka {
+            let text = format!("Group {} not found.", self.name);
+            return Err(ClientError::refused(ErrorCode::GroupIdNotFound, text).into());
+        }
         let own = self.positions.iter();
         let own =
             own.filter(|(it, _)| self.kind != GroupType::Streams || inputs.contains(&*it.topic));
@@ -313,6 +328,10 @@ impl<'r> Idle<'r> {
         // A member that has stopped before its first commit in a partition leaves no trace there.
         for topic in SortedSet::from_iter(own.map(|(name, _)| &*name.topic)) {
             names.extend(all.of_topic(topic)?);
+        }
+        // A backup of the offsets must not depend on the leaders of other partitions.
+        if matches!(reset.position, Position::Current) {
+            names.retain(|name| self.positions.contains_key(name));
         }
         if names.is_empty() && reset.are_named { Err(Error::NoTopics(group())) } else { Ok(names) }
     }
