@@ -61,8 +61,8 @@ LIMITS = {
     # Nine steps of 1 MiB at most, and the end of the indexes.
     "MiB read by the start after a kill, of 40": 12,
     "syncs of a temporary broker": 0,
-    # 4.5 MiB of it are tables of addresses, which the loader relocates and which grow with the code.
-    "allocated after the start, MiB": 6.25,
+    # 4.6 MiB of it are tables of addresses, which the loader relocates and which grow with the code.
+    "allocated after the start, MiB": 6.35,
     "allocated after a load, MiB": 9.9,
     # Pages of the program count here if the kernel reclaims them after the peak.
     "allocated at most, MiB": 16,
