@@ -57,6 +57,15 @@ def a_long_list_of_records_says_what_it_lacks(visit: Visit) -> None:
         refute("was added", visit.browser.text())
 
 
+def the_focus_stays_with_its_row(visit: Visit) -> None:
+    visit.broker.run("topics create row-z")
+    visit.go("topics?filter=row-", "row-z")
+    visit.browser.run("[...document.querySelectorAll('main td a')].find(one => one.textContent === 'row-z').focus()")
+    visit.broker.run("topics create row-a")
+    visit.see("row-a")
+    same(visit.browser.run("document.activeElement.textContent"), "row-z", "the link with the focus")
+
+
 def schemas_and_security_follow_other_clients(visit: Visit) -> None:
     visit.go("schemas?filter=late", "No subjects match")
     post(visit.address, "register-schema", name="late-value", schema=json.dumps({"schema": schema("a")}))
@@ -346,7 +355,7 @@ STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_
          a_lost_response_causes_no_duplicate, a_preview_refuses_records_without_a_key_for_a_compacted_topic, failed_logins_of_others_do_not_end_a_login,
          a_key_is_deleted_in_every_partition, searches_ignore_case_and_outer_blanks, an_error_names_the_field_of_the_form, a_sample_button_has_a_name,
          pages_fit_a_phone, pages_say_that_a_registry_fails, the_preview_of_a_setting_is_the_brokers_plan, a_setting_without_a_value_is_not_overwritten,
-         a_user_links_to_the_acls_that_apply, names_that_cannot_work_are_refused]
+         a_user_links_to_the_acls_that_apply, names_that_cannot_work_are_refused, the_focus_stays_with_its_row]
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:

@@ -127,6 +127,8 @@ struct FieldSchema {
     version: Option<(String, i32)>,
     json: Option<Field>,
     error: Option<String>,
+    /// True if the registry has failed, so that a later attempt may succeed.
+    outage: bool,
 }
 
 /// How a schema file has read a record.
@@ -160,6 +162,7 @@ impl Content {
             message,
             format: schema.as_ref().map(|schema| schema.format()),
             version: schema.as_ref().and_then(|schema| schema.version.clone()),
+            outage: json.as_ref().is_err_and(|error| error.is_outage()),
             ..FieldSchema::default()
         };
         Self::by_schema(schema, json.map_err(|error| error.to_string()))

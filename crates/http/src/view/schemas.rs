@@ -208,6 +208,7 @@ pub fn list(source: &Source<'_>, query: &ListQuery) -> Result<List, Refusal> {
                 Some(Ok(SchemaVersion { schema_type, version, id, .. })) => {
                     Row { name, format: Some(schema_type), version, id }
                 }
+                Some(Err(error)) if error.is_outage() => return Err(error.into()),
                 _ => Row { name, ..Row::default() },
             });
         }

@@ -1,6 +1,6 @@
 // The list of brokers, and the page of one.
 import { link } from './address.js';
-import { get, session } from './api.js';
+import { get } from './api.js';
 import { anchor, badge, element, facts, heading } from './elements.js';
 import { settingsTable } from './settings.js';
 import { table } from './tables.js';
@@ -8,7 +8,7 @@ import { number, size } from './values.js';
 
 /** @type {Page} */
 export async function brokers() {
-  const { clusterId, version, topics, partitions, controllerId, brokers: all } = session.overview;
+  const { clusterId, version, topics, partitions, controllerId, brokers: all } = await get('overview');
   return [
     heading('Brokers'),
     facts(['Topics', number(topics)], ['Partitions', number(partitions)], ['Version', `Ottla ${version}`], ['Cluster id', clusterId]),

@@ -40,7 +40,7 @@ export function recordWriter() {
       const isUnsure = isUnanswered(error) || error.status === UNCONFIRMED;
       if (isUnsure) {
         const cause = isUnanswered(error) ? 'The broker has not responded, so the write may have happened.' : error.message;
-        last.risk = new Error(`${cause} A second attempt can cause duplicates. Check the topic's records, or select “Write anyway”.`);
+        last.risk = new Error(`${cause} A second attempt can cause duplicates. A stored record is listed only once enough replicas have it, so it can still appear later. To send it again, select “Write anyway”.`);
       }
       box.checked = false;
       field.hidden = !last.isDoubted && !last.risk;

@@ -26,6 +26,27 @@ export function element(name, properties, ...children) {
 /** @type {(child: Content) => Node} */
 export const nodeOf = child => child instanceof Node ? child : new Text(child == null || child === false ? '' : visible(String(child)));
 
+// Gives each new row the element that has shown it so far, so that focus and selection stay with a row when others come or go.
+/** @type {(body: Element, rows: ChildNode[]) => void} */
+function alignRows(body, rows) {
+  const free = new Set(body.childNodes);
+  /** @type {ChildNode[]} */
+  const matches = [];
+  // An unchanged row is matched first, because several rows can begin with the same name.
+  for (const isWhole of [true, false]) {
+    /** @type {(row: ChildNode) => string} */
+    const keyOf = row => (isWhole ? row : row.firstChild).textContent;
+    const byKey = Map.groupBy(free, keyOf);
+    rows.forEach((row, at) => free.delete(matches[at] ??= byKey.get(keyOf(row))?.shift()));
+  }
+  free.forEach(row => row.remove());
+  let next = body.firstChild;
+  for (const row of rows.map((one, at) => matches[at] ?? one)) {
+    if (row === next) next = next.nextSibling;
+    else body.insertBefore(row, next);
+  }
+}
+
 // Makes the children of an element equal to others. It changes those that exist, which keeps focus, selection and scroll
 // position. One with `isKept` looks after itself.
 /** @type {(parent: Node, children: Content[]) => void} */
@@ -44,7 +65,9 @@ export function update(parent, children) {
     for (const { name, value } of child.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
     for (const name of ['onclick', 'oninput', 'onchange', 'onsubmit']) Reflect.set(old, name, Reflect.get(child, name));
     const chosen = child instanceof HTMLSelectElement && child.value;
-    update(old, [...child.childNodes]);
+    const inner = [...child.childNodes];
+    if (old.matches('tbody.rows')) alignRows(old, inner);
+    update(old, inner);
     // A select that was used ignores its attributes.
     if (old instanceof HTMLSelectElement && old.value !== chosen) old.value = String(chosen);
   });

@@ -5,7 +5,7 @@ import { charts, hints, lagSum } from './charts.js';
 import { action, dialog } from './dialogs.js';
 import { anchor, badge, element, empty, facts, heading, input, select, small, suggestions, tabs } from './elements.js';
 import { list, table } from './tables.js';
-import { ZONE, count, millisOf, number, sum, time } from './values.js';
+import { LAST_TIME, ZONE, count, millisOf, number, sum, time } from './values.js';
 
 const PREVIEWED = 100; // partitions that a reset lists
 const OTHER_TOPIC = '*'; // no topic has this name
@@ -47,8 +47,8 @@ export const groupColumns = [
   ['State', 'state', '', stateOf],
   ['Members', 'members', 'number'],
   ['Topics', 'topics', 'number wide'],
-  ['Lag', 'lag', 'number', lagText],
-  ['', null, 'wide', lagBadges],
+  ['Lag', 'lag', 'number', one => [lagText(one), one.gone > 0 && ' ', goneBadge(one.gone)]],
+  ['', null, 'wide', one => lagBadges({ ...one, gone: 0 })],
 ];
 
 /** @type {Page} */
@@ -170,7 +170,7 @@ async function reset(name, partitions, chosen) {
       input('partition', 'Partition', { type: 'number', min: 0, placeholder: 'all', value: chosen?.index, when: ({ topic }) => topic !== '' }),
       select('to', 'Reset to', [['earliest', 'Earliest'], ['latest', 'Latest'], ['offset', 'Offset'], ['time', 'Timestamp'], ['shift', 'Shift by']]),
       input('offset', 'Offset', { type: 'number', min: 0, ...only('offset') }),
-      input('time', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, ...only('time') }),
+      input('time', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, max: LAST_TIME, ...only('time') }),
       input('shift', 'Shift by (negative goes back)', { type: 'number', placeholder: '-10', ...only('shift') }),
       select('nearest', 'Outside a partition', [['false', 'Refuse the reset'], ['true', 'Use its start or end']], { when: ({ to }) => !['earliest', 'latest'].includes(to) }),
     ],

@@ -110,7 +110,8 @@ export class RecordList {
     const isCheap = !this.isFiltered || sum(now, one => one.end - one.start) <= CHEAP_SEARCH;
     const isBackOnline = this.page?.offline.some(index => this.state.partitions[index]?.end != null);
     const follows = Boolean(this.asked.offset) || isShort && isCheap || isBackOnline;
-    if (follows && (old !== recent || isBackOnline) && this.reading.signal.aborted && !this.successor) this.readAgain();
+    const lacksSchema = this.rows.some(row => awaitsRegistry(row.record));
+    if (follows && (old !== recent || isBackOnline || lacksSchema) && this.reading.signal.aborted && !this.successor) this.readAgain();
     this.news.hidden = follows || !added;
     update(this.news, this.news.hidden ? [] : [quiet(`${count(added, 'offset was', 'offsets were')} added since this list was read.`), button('Read again', reloadRecords)]);
   }
@@ -128,7 +129,7 @@ export class RecordList {
     const old = new Map(this.rows.map(row => [placeOf(row.record), row]));
     const rows = fresh.rows.map(({ record, isOpen }) => {
       const row = old.get(placeOf(record));
-      return row && row.record.transaction === record.transaction ? row : this.rowOf(record, isOpen);
+      return row && row.record.transaction === record.transaction && awaitsRegistry(row.record) === awaitsRegistry(record) ? row : this.rowOf(record, isOpen);
     });
     this.rows.filter(row => !rows.includes(row)).forEach(row => row.node.remove());
     const { basis, next, page, searched, undecoded, unseen } = fresh;
@@ -300,6 +301,9 @@ export class RecordList {
     ];
   }
 }
+
+/** @type {(record: TopicRecord) => boolean} */
+const awaitsRegistry = ({ key, value }) => Boolean(key?.schema?.outage || value?.schema?.outage);
 
 /** @type {(schema: FieldSchema) => Content} */
 const schemaNote = ({ id, file, format, version }) => [format && ` · ${formatName(format)}`, file ? ` · ${id}` : ` · schema ${id}`, version && [' · ', versionLink(...version)]];

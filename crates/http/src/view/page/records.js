@@ -9,7 +9,7 @@ import { ENOUGH, MAX_COLUMNS, RecordList } from './record-list.js';
 import { sendAllAgain } from './resend.js';
 import { chooseSchemaFile, schemaFiles } from './schema-files.js';
 import { FILTERS, LISTED_PARTITIONS } from './selection.js';
-import { ZONE, millisOf, time } from './values.js';
+import { LAST_TIME, ZONE, millisOf, time } from './values.js';
 
 const READINGS = [['', 'Automatic'], ['text', 'Text'], ['hex', 'Hex'], ['integer', 'Integer'], ['float', 'Float']];
 
@@ -118,7 +118,7 @@ export function records(topic, state, query) {
       filter('field', 'city=Oslo or total>100'), !isUnfolded && button('More', unfold, { class: 'unfold', 'aria-label': 'More filters and options' })),
     element('div', { class: 'bar options' }, select('from', 'Show', [['', 'Newest first'], ['oldest', 'Oldest first'], ['end', 'Live tail'], ['offset', 'From offset'], ['time', 'From time']], { value: from, onchange: changed }),
       from === 'offset' && input('at', 'Offset', { type: 'number', min: 0, value: at, onchange: changed }),
-      from === 'time' && input('at', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, value: at && time(millisOf(at)).slice(0, 19).replace(' ', 'T'), onchange: changed }),
+      from === 'time' && input('at', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, max: LAST_TIME, value: at && time(millisOf(at)).slice(0, 19).replace(' ', 'T'), onchange: changed }),
       select('partition', 'Partition', [['', partitions.length > LISTED_PARTITIONS ? `The first ${LISTED_PARTITIONS}` : 'All'], ...partitions.map(one => one.index)], { value: partition, onchange: changed }),
       readings(query), schemaButton(topic),
       element('div', { class: 'bar last' }, button(list.isLive ? 'Stop live tail' : 'Live tail', () => setQuery({ from: list.isLive ? '' : 'end', at: '' }), { class: 'tail' }),

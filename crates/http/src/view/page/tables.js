@@ -39,7 +39,7 @@ function draw(all, rows, name, usual) {
   const cell = (row, [, field, kind, content]) => element('td', { class: kind },
     element('div', {}, content ? content(row) : kind?.includes('number') ? number(fieldOf(row, field)) : fieldOf(row, field)));
   return element('div', { class: 'card' }, element('table', {}, headings(columns, name, usual),
-    element('tbody', {}, rows.map(row => element('tr', {}, columns.map(column => cell(row, column)))))));
+    element('tbody', { class: 'rows' }, rows.map(row => element('tr', {}, columns.map(column => cell(row, column)))))));
 }
 
 // A table with all its rows.

@@ -45,7 +45,7 @@ const createTopic = () => planDialog('Create a topic', 'create-topic', {
   fields: [
     input('name', 'Name', { required: true, wide: true }),
     input('partitions', 'Partitions', { type: 'number', min: 1, placeholder: DEFAULT }),
-    input('replicas', `Replication factor (${count(session.overview.brokers.length, 'broker')} available)`, { type: 'number', min: 1, placeholder: DEFAULT }),
+    input('replicas', `Replication factor (${count(session.overview.brokers.length, 'broker')} in the cluster)`, { type: 'number', min: 1, placeholder: DEFAULT }),
     select('cleanup', 'Cleanup policy', CLEANUPS),
     select('retention', 'Retention', RETENTIONS, { when: ({ cleanup }) => cleanup !== 'compact' }),
     area('settings', 'Other settings, one per line', { rows: 3, placeholder: 'max.message.bytes=5 MB\nsegment.ms=12 hours' }),

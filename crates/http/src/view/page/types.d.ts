@@ -45,7 +45,7 @@ type Group = {
   type: string; state: string; assignor: string; coordinator: number; epochs: number[]; partitions: Position[];
   members: { id: string; instance: string; client: string; host: string; process: string; classic: boolean; assignment: string[]; target: string[] }[];
 };
-type FieldSchema = { id: string; file?: 'plain' | 'framed'; format: string; message: string; version: [string, number]; json: Field; error: string };
+type FieldSchema = { id: string; file?: 'plain' | 'framed'; format: string; message: string; version: [string, number]; json: Field; error: string; outage: boolean };
 type Field = { size: number; base64: string; schema?: FieldSchema; decoded?: [string, Field] };
 type Origin = { topic: string; partition: number | null; count?: number };
 type TopicRecord = {

@@ -45,3 +45,6 @@ export function shortTime(millis) {
 // A plan gives its reasons as clauses. One that begins with a name keeps its spelling.
 /** @type {(clause: string) => string} */
 export const sentence = clause => clause.replace(/^(an?|the|this|no|without) /, word => word[0].toUpperCase() + word.slice(1)).replace(/(?<=[^.?])$/, '.');
+
+// Without a maximum, a field for a time takes years of six digits.
+export const LAST_TIME = '9999-12-31T23:59:59';

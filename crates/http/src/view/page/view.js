@@ -122,6 +122,7 @@ async function repeat() {
 addEventListener('hashchange', () => {
   document.querySelector('dialog')?.close();
   showNew();
+  watch();
 });
 // A browser does nothing for a link to the current address.
 addEventListener('click', event => {
