@@ -271,6 +271,7 @@ fn run_native(
 
 /// Removes the tips that would turn a typing error into a wider deletion than the one that was meant.
 fn drop_wider_tips(error: &mut clap::Error) {
+    const MAX_SLIP: usize = 2;
     let option = context(error, ContextKind::SuggestedArg).concat();
     if ["--all-", "--delete-", "--permanent"].iter().any(|wide| option.starts_with(wide)) {
         // The usage line has that option too.
@@ -280,7 +281,7 @@ fn drop_wider_tips(error: &mut clap::Error) {
     let mut verbs = context(error, ContextKind::SuggestedSubcommand);
     // `delete-records` and `delete-version` mean a part of what `delete` removes.
     let typed = context(error, ContextKind::InvalidSubcommand).concat();
-    if typed.contains(['-', '_']) || verbs.iter().any(|verb| verb.ends_with("-offsets")) {
+    if typed.len() > "delete".len() + MAX_SLIP {
         verbs.retain(|verb| verb != "delete");
         error.remove(ContextKind::SuggestedSubcommand);
         if !verbs.is_empty() {

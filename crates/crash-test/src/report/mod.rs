@@ -23,7 +23,7 @@ const SLOW_COMMITS: Duration = Duration::from_secs(3);
 
 /// Returns a number with its noun, such as `1 record` or `2 records`.
 pub fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+    ottla_operations::change::counted(count as u64, noun)
 }
 
 /// Returns a line of the table.

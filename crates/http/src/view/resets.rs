@@ -75,7 +75,7 @@ pub fn apply(source: &mut Source<'_>, form: &Form) -> Result<Value, Refusal> {
         return preview(source, form);
     }
     let outcome = plan(source, form, true)?.run(&mut source.client)?;
-    outcome.failed.into_iter().next().map_or(Ok(json!({})), |(_, error)| Err(error.into()))
+    outcome.failed.into_iter().next().map_or_else(|| Ok(json!({})), |(_, error)| Err(error.into()))
 }
 
 /// Returns what [`apply`] would change.
