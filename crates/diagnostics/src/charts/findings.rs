@@ -84,6 +84,7 @@ impl Remark {
     fn repeats(&self, other: &Self) -> bool {
         (&self.kind, &self.client_id, &self.topic, &self.group)
             == (&other.kind, &other.client_id, &other.topic, &other.group)
+            && self.is_refusal == other.is_refusal
             && (self.client_id.is_some() && !self.is_refusal || self.text == other.text)
     }
 }

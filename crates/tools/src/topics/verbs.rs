@@ -192,7 +192,7 @@ struct Create {
     /// The brokers of each partition, such as 1:2,2:3.
     #[arg(long, value_name = "LIST", conflicts_with_all = ["partitions", "replication_factor"])]
     replica_assignment: Option<String>,
-    /// Succeed if the topic exists already with these settings and at least these partitions.
+    /// Succeed if the topic exists with these settings and enough partitions.
     #[arg(long)]
     if_not_exists: bool,
     #[command(flatten)]

@@ -6,7 +6,7 @@ type Values = Record<string, string>;
 type Query = Record<string, string | number | boolean>;
 type Page = (path: string[], query: Values) => Promise<Content[]>;
 type Column<Row> = [title: Content, field: string | null, kind?: string, content?: (row: Row) => Content];
-type FieldOptions = Partial<Record<'type' | 'value' | 'placeholder' | 'list' | 'pattern' | 'autocomplete' | 'min' | 'step' | 'rows' | 'required' | 'autofocus' | 'onchange' | 'oninput' | 'accept' | 'multiple' | 'readonly' | 'data-sent-as', Attributes[string]>>
+type FieldOptions = Partial<Record<'type' | 'value' | 'placeholder' | 'list' | 'pattern' | 'autocomplete' | 'min' | 'max' | 'step' | 'rows' | 'required' | 'autofocus' | 'onchange' | 'oninput' | 'accept' | 'multiple' | 'readonly' | 'data-sent-as', Attributes[string]>>
   & { when?: (values: Values) => unknown; wide?: boolean };
 type Task = { signal: AbortSignal; progress: (text: string, done: number, total: number) => void };
 type Dialog = {
