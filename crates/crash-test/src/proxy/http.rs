@@ -2,7 +2,6 @@
 
 use httparse::Status;
 use percent_encoding::percent_decode;
-use serde_json::Value;
 
 use super::wire::{MAX_BUFFERED_BYTES, Message, Problem};
 use crate::judge::item::{Item, text_of};
@@ -94,7 +93,12 @@ fn body_text(body: &[u8], content_type: &[u8]) -> String {
     let is_form =
         content_type.starts_with(b"application/x-www-form-urlencoded") && !body.starts_with(b"{");
     let json = match serde_urlencoded::from_bytes::<Vec<(String, String)>>(body) {
-        Ok(fields) if is_form => Some(Value::from_iter(fields)),
+        Ok(fields) if is_form => {
+            // Collecting them would compile another copy of the standard library's sort.
+            let mut object = serde_json::Map::new();
+            object.extend(fields.into_iter().map(|(name, value)| (name, value.into())));
+            Some(object.into())
+        }
         _ => serde_json::from_slice(body).ok(),
     };
     match json {
