@@ -338,11 +338,11 @@ def schemas_return_with_the_broker(visit: Visit) -> None:
 
 
 class Registry(BaseHTTPRequestHandler):
-    """A registry with one subject. Its server's `behavior` is a status, or the methods for which it hangs."""
+    """A registry with one subject. Its server's `behavior` is a status, or the methods and paths for which it hangs."""
 
     def respond(self) -> None:
         behavior = self.server.behavior
-        if isinstance(behavior, list) and self.command in behavior:
+        if isinstance(behavior, list) and (self.command in behavior or f"{self.command} {self.path.partition('?')[0]}" in behavior):
             self.server.is_closing.wait()
             return
         version = {"subject": "far-value", "version": 1, "id": 1, "schema": schema("a")}
@@ -390,7 +390,7 @@ def an_external_registry_refuses(visit: Visit) -> None:
 def an_external_registry_hangs(visit: Visit) -> None:
     with external_registry(visit) as (page, registry):
         page.go("schemas/far-value", "Versions 1")
-        registry.behavior = ["POST"]
+        registry.behavior = ["POST /subjects/far-value/versions"]
         page.use("New version")
         page.confirm()
         page.see("has not confirmed the change, but may have made it")

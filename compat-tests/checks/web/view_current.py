@@ -15,7 +15,7 @@ from checks.web.view_admin import ADMIN, external_registry, log_in, own_broker, 
 from checks.web.view_overview import Visit
 from rig import live_groups, software, wire
 from rig.broker import free_ports
-from rig.browser import ENTER, ESCAPE, Browser, Page, wait
+from rig.browser import ESCAPE, Browser, Page, wait
 from rig.seeds import serving, tool
 from rig.steps import refute, require, run_steps, select_steps
 from rig.terminal import local_broker
@@ -344,9 +344,21 @@ def pages_say_that_a_registry_fails(visit: Visit) -> None:
         registry.behavior = 500
         page.go("topics/far", "not decoded")
         registry.behavior = 200
-        page.tab_to(".records td button")
-        page.browser.press(ENTER)
-        page.see('"a": 7')
+        page.expect(VALUES, ['{"a":7}'])
+
+
+def a_search_finds_short_records_once_the_registry_is_back(visit: Visit) -> None:
+    with external_registry(visit) as (page, registry):
+        registry.behavior = 500
+        post(page.address, "create-topic", name="far")
+        # With its schema id, this value has eight bytes, like a long.
+        record = json.dumps({"value": {"base64": base64.b64encode(b"\0\0\0\0\x01\xa0\x9c\x01").decode()}})
+        wait("the topic", lambda: post(page.address, "produce", name="far", record=record, raw="true", anyway="true")[0] == 200)
+        page.go("topics/far", "not decoded")
+        page.go("topics/far?field=a%3D10000", "searched only as bytes")
+        refute("has a field named", page.browser.text())
+        registry.behavior = 200
+        page.expect(VALUES, ['{"a":10000}'])
 
 
 STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_what_it_lacks, schemas_and_security_follow_other_clients,
@@ -355,7 +367,8 @@ STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_
          a_lost_response_causes_no_duplicate, a_preview_refuses_records_without_a_key_for_a_compacted_topic, failed_logins_of_others_do_not_end_a_login,
          a_key_is_deleted_in_every_partition, searches_ignore_case_and_outer_blanks, an_error_names_the_field_of_the_form, a_sample_button_has_a_name,
          pages_fit_a_phone, pages_say_that_a_registry_fails, the_preview_of_a_setting_is_the_brokers_plan, a_setting_without_a_value_is_not_overwritten,
-         a_user_links_to_the_acls_that_apply, names_that_cannot_work_are_refused, the_focus_stays_with_its_row]
+         a_user_links_to_the_acls_that_apply, names_that_cannot_work_are_refused, the_focus_stays_with_its_row,
+         a_search_finds_short_records_once_the_registry_is_back]
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:

@@ -93,6 +93,8 @@ pub struct Page {
     /// Why a record that names a schema was searched only as bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     undecoded: Option<String>,
+    /// True if the registry has failed, so that the same search may find more later.
+    outage: bool,
     /// How the filter for fields was understood.
     #[serde(skip_serializing_if = "Option::is_none")]
     condition: Option<String>,
@@ -152,7 +154,7 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
     let searched = found.iter().map(|one| one.next.abs_diff(one.first)).sum();
     let left = found.iter().map(|one| one.next.abs_diff(one.last)).sum();
     reader.rows.consult_schema();
-    let RowMaker { filter, undecoded, .. } = reader.rows;
+    let RowMaker { filter, undecoded, outage, .. } = reader.rows;
     Ok(Page {
         records,
         next,
@@ -161,6 +163,7 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
         left,
         offline,
         undecoded,
+        outage,
         condition: filter.condition(),
         unseen: filter.unseen(),
         mismatch: filter.type_mismatch(),
@@ -291,6 +294,7 @@ impl<'r, 's> Reader<'r, 's> {
             clock,
             room,
             undecoded: None,
+            outage: false,
             attempts: Default::default(),
         };
         Ok(Self { source, ranges, rows, times: None })

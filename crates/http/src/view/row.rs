@@ -192,6 +192,8 @@ pub struct RowMaker<'q, 's> {
     pub room: usize,
     /// Why a record that names a schema was filtered only by its bytes.
     pub undecoded: Option<String>,
+    /// True if a record that did not match was searched as bytes because the registry has failed.
+    pub outage: bool,
     /// How the registry has fared with the key and the value that the filter has read last.
     pub attempts: [Attempt; 2],
 }
@@ -244,8 +246,10 @@ impl RowMaker<'_, '_> {
         if uses_schema && self.filter.reads(part) {
             self.note_attempt(record, part, decoded.as_ref());
         }
-        // A small integer begins with the same byte as the id of a schema.
-        if decoded.as_ref().is_none_or(|it| it.schema.is_none())
+        // A small integer begins with the same byte as the id of a schema. Only the registry can tell them apart.
+        let is_outage = |it: &Decoded| it.json.as_ref().is_err_and(|error| error.is_outage());
+        if (internal.is_some() || !decoded.as_ref().is_some_and(is_outage))
+            && decoded.as_ref().is_none_or(|it| it.schema.is_none())
             && let Some((kind, text)) = internal.or_else(|| reading.number(bytes?))
         {
             return Content { schema: None, kind: Some(kind), text: Some(text) };
@@ -289,6 +293,8 @@ impl RowMaker<'_, '_> {
         {
             return Some([key, value]);
         }
+        self.outage |=
+            [&key, &value].iter().any(|it| it.schema.as_ref().is_some_and(|it| it.outage));
         if self.undecoded.is_none() {
             self.undecoded = [key, value].into_iter().find_map(|it| it.schema?.error);
         }

@@ -188,6 +188,8 @@ pub struct Row {
     format: Option<String>,
     version: Option<i32>,
     id: Option<i32>,
+    /// Why the version is missing.
+    problem: Option<String>,
 }
 
 pub fn list(source: &Source<'_>, query: &ListQuery) -> Result<List, Refusal> {
@@ -206,10 +208,16 @@ pub fn list(source: &Source<'_>, query: &ListQuery) -> Result<List, Refusal> {
             }
             rows.push(match (!is_late).then(|| registry.version(&name, None)) {
                 Some(Ok(SchemaVersion { schema_type, version, id, .. })) => {
-                    Row { name, format: Some(schema_type), version, id }
+                    Row { name, format: Some(schema_type), version, id, problem: None }
                 }
                 Some(Err(error)) if error.is_outage() => return Err(error.into()),
-                _ => Row { name, ..Row::default() },
+                Some(Err(error)) => {
+                    Row { name, problem: Some(error.to_string()), ..Row::default() }
+                }
+                None => {
+                    let problem = Some("not loaded, because the registry is slow".to_owned());
+                    Row { name, problem, ..Row::default() }
+                }
             });
         }
         Ok(rows)

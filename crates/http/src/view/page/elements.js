@@ -40,11 +40,14 @@ function alignRows(body, rows) {
     rows.forEach((row, at) => free.delete(matches[at] ??= byKey.get(keyOf(row))?.shift()));
   }
   free.forEach(row => row.remove());
+  const focused = document.activeElement;
   let next = body.firstChild;
   for (const row of rows.map((one, at) => matches[at] ?? one)) {
     if (row === next) next = next.nextSibling;
     else body.insertBefore(row, next);
   }
+  // A row that is moved loses the focus.
+  if (focused instanceof HTMLElement && body.contains(focused)) focused.focus({ preventScroll: true });
 }
 
 // Makes the children of an element equal to others. It changes those that exist, which keeps focus, selection and scroll

@@ -28,6 +28,8 @@ export class RecordList {
   rows = [];
   searched = 0;
   undecoded = '';
+  outage = false; // a failure of the registry may have hidden matches
+  isDecoding = false;
   /** @type {string} */
   failure;
   // The fields of the filter that no record has had, each with the reason if it is likely mistyped.
@@ -97,6 +99,18 @@ export class RecordList {
     if (this.isInterrupted) this.read();
     else if (deleted.length > 0) this.report();
     if (!this.isLive) this.catchUp();
+    this.decodeAgain();
+  }
+
+  // The rows are repaired in place, so that nothing moves. The first that fails again ends the attempt.
+  async decodeAgain() {
+    if (this.isDecoding) return;
+    this.isDecoding = true;
+    for (const row of this.rows.filter(one => awaitsRegistry(one.record))) {
+      if (awaitsRegistry(await this.complete(row).catch(() => row.record))) break;
+      this.draw(row);
+    }
+    this.isDecoding = false;
   }
 
   // A short list is read again when its topic changes. In a long one, rows would move away under the pointer, so it says what it lacks.
@@ -110,8 +124,7 @@ export class RecordList {
     const isCheap = !this.isFiltered || sum(now, one => one.end - one.start) <= CHEAP_SEARCH;
     const isBackOnline = this.page?.offline.some(index => this.state.partitions[index]?.end != null);
     const follows = Boolean(this.asked.offset) || isShort && isCheap || isBackOnline;
-    const lacksSchema = this.rows.some(row => awaitsRegistry(row.record));
-    if (follows && (old !== recent || isBackOnline || lacksSchema) && this.reading.signal.aborted && !this.successor) this.readAgain();
+    if (follows && (old !== recent || isBackOnline || this.outage) && this.reading.signal.aborted && !this.successor) this.readAgain();
     this.news.hidden = follows || !added;
     update(this.news, this.news.hidden ? [] : [quiet(`${count(added, 'offset was', 'offsets were')} added since this list was read.`), button('Read again', reloadRecords)]);
   }
@@ -129,11 +142,11 @@ export class RecordList {
     const old = new Map(this.rows.map(row => [placeOf(row.record), row]));
     const rows = fresh.rows.map(({ record, isOpen }) => {
       const row = old.get(placeOf(record));
-      return row && row.record.transaction === record.transaction && awaitsRegistry(row.record) === awaitsRegistry(record) ? row : this.rowOf(record, isOpen);
+      return row && row.record.transaction === record.transaction ? row : this.rowOf(record, isOpen);
     });
     this.rows.filter(row => !rows.includes(row)).forEach(row => row.node.remove());
-    const { basis, next, page, searched, undecoded, unseen } = fresh;
-    Object.assign(this, { rows, basis, next, page, searched, undecoded, unseen });
+    const { basis, next, page, searched, undecoded, outage, unseen } = fresh;
+    Object.assign(this, { rows, basis, next, page, searched, undecoded, outage, unseen });
     this.arrange();
     this.report();
   }
@@ -153,6 +166,7 @@ export class RecordList {
         this.start ??= this.next;
         this.searched += this.page.searched;
         this.undecoded ||= this.page.undecoded;
+        this.outage ||= this.page.outage;
         const { unseen = [] } = this.page;
         this.unseen = (this.unseen ?? unseen).flatMap(({ path, typo }) => unseen.filter(it => it.path === path).slice(0, 1).map(it => ({ path, typo: typo ?? it.typo })));
         this.add(this.page.records);
@@ -189,7 +203,7 @@ export class RecordList {
       isBusy && isFiltered && left > 0 && element('progress', { value: this.searched, max: this.searched + left, 'aria-label': 'Searched' }),
       this.page && quiet(this.isLive && isBusy && !this.rows.length ? 'Waiting for new records.' : `${found}${searched}.`,
         this.query.sort && more && ' Only the loaded records are sorted.', !this.rows.length && !isFiltered && !isBusy && this.asked.from === 'newest' && ' Click “Produce” to write one.'),
-      !isBusy && this.searched > 0 && (typo ? problem(typo)
+      !isBusy && this.searched > 0 && !this.outage && (typo ? problem(typo)
         : this.unseen.length > 0 ? quiet(`None of these records has a field named “${[...new Set(this.unseen.map(it => it.path))].join('” or “')}”.`)
         : condition && quiet('The filter was read as ', element('code', {}, condition), '.', !this.rows.length && ' It compares whole values, and case counts; “Search” finds parts.')),
       !isBusy && !this.rows.length && mismatch && problem(mismatch),

@@ -27,7 +27,7 @@ export async function subjects() {
   const register = () => action('Register schema', () => edit('Register'), { kind: 'primary' });
   return [heading('Schemas', { actions: register() }), ...await list('subjects', /** @type {Column<SubjectRow>[]} */ ([
     ['Subject', 'name', '', one => anchor(link('schemas', one.name), one.name)],
-    ['Format', 'format', '', one => formatName(one.format)],
+    ['Format', 'format', '', one => one.problem ? quiet(one.problem) : formatName(one.format)],
     ['Latest version', 'version', 'number'],
     ['Schema id', 'id', 'number wide', one => one.id ?? '–'],
   ]), empty('No subjects yet.', 'A serializer registers its schema with its first record. You can also do that here.', register()))];

@@ -61,7 +61,7 @@ type SchemaFiles = { files: { name: string; base64: string }[]; message?: string
 type TopicState = { id: string; partitions: Partition[]; internal: boolean };
 type RecordRow = { record: TopicRecord; node: HTMLElement; isOpen: boolean; isWhole: boolean; failure?: string };
 type Version = { id: number; guid: string; version: number; schemaType: string; schema: string; references?: { name: string; subject: string; version: number }[] };
-type SubjectRow = { name: string; format: string; id: number };
+type SubjectRow = { name: string; problem: string; format: string; id: number };
 
 type Responses = {
   overview: Overview;
@@ -72,7 +72,7 @@ type Responses = {
   group: Group;
   'reset-offsets': { partitions: { topic: string; index: number; old: number; new: number }[]; notes: string[] };
   record: TopicRecord;
-  records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; condition?: string; mismatch?: string; unseen?: { path: string; typo: string | null }[] };
+  records: { records: TopicRecord[]; next: string; more: boolean; searched: number; left: number; offline: number[]; undecoded?: string; outage?: boolean; condition?: string; mismatch?: string; unseen?: { path: string; typo: string | null }[] };
   count: Step & { origins: Origin[]; condition?: string };
   export: Step & { text: string };
   sample: { sample: string };
