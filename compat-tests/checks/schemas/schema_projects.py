@@ -205,7 +205,7 @@ def the_page_reads_with_a_project(project: Project) -> None:
 
 def the_page_writes_the_message_of_the_topic(project: Project) -> None:
     page = project.page
-    project.register_in_page("events", "all.binpb", "base/types.proto. Register a reference as a new version of the subject shop/types.proto")
+    project.register_in_page("events", "all.binpb", "Register the schema as a new version of the subject events-value.")
     page.go("topics/events")
     page.use("Produce")
     page.fill(value="{}")
