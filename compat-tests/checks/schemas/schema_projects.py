@@ -210,7 +210,7 @@ def the_page_writes_the_message_of_the_topic(project: Project) -> None:
     page.use("Produce")
     page.fill(value="{}")
     page.confirm()
-    page.see("name the message")
+    page.see("the value fits both shop.Cancellation and shop.Order")
     project.client("events", write=PROTOBUF_ORDER, **PROTOBUF)
     project.produce_sample("events")
     same(project.client("events", **PROTOBUF)["lineItems"].keys(), {"key"})
