@@ -168,6 +168,19 @@ def a_lost_response_causes_no_duplicate(visit: Visit) -> None:
     visit.see("Wrote 1 record.", "2 records.")
 
 
+def a_write_is_in_doubt_only_if_it_can_be_stored(visit: Visit) -> None:
+    with own_broker(visit, "ottla.faults.enable=true") as (page, broker):
+        post(page.address, "create-topic", name="shaky")
+        for error, text in ("NOT_ENOUGH_REPLICAS", "Nothing was written"), ("NOT_ENOUGH_REPLICAS_AFTER_APPEND", "may have happened"):
+            tool(broker.binary, "faults", "--url", page.address, "fail", "Produce", error)
+            page.go("topics/shaky", "No records")
+            page.use("Produce")
+            page.fill(value="v")
+            page.confirm()
+            page.see(text)
+            tool(broker.binary, "faults", "--url", page.address, "clear-rules")
+
+
 def a_preview_refuses_records_without_a_key_for_a_compacted_topic(visit: Visit) -> None:
     visit.broker.run("topics create table --config cleanup.policy=compact")
     visit.broker.run("produce keyless", "v\n")
@@ -368,7 +381,7 @@ STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_
          a_key_is_deleted_in_every_partition, searches_ignore_case_and_outer_blanks, an_error_names_the_field_of_the_form, a_sample_button_has_a_name,
          pages_fit_a_phone, pages_say_that_a_registry_fails, the_preview_of_a_setting_is_the_brokers_plan, a_setting_without_a_value_is_not_overwritten,
          a_user_links_to_the_acls_that_apply, names_that_cannot_work_are_refused, the_focus_stays_with_its_row,
-         a_search_finds_short_records_once_the_registry_is_back]
+         a_search_finds_short_records_once_the_registry_is_back, a_write_is_in_doubt_only_if_it_can_be_stored]
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:

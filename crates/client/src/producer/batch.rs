@@ -63,6 +63,8 @@ pub struct Batch<T> {
     pub was_sent: bool,
     /// An attempt has ended without telling whether the broker stored the batch.
     pub may_be_stored: bool,
+    /// This was true at some time, of this batch or of the one that it was split from.
+    pub was_in_doubt: bool,
     pub last_sent: Duration,
     pub failures: u32,
 }
@@ -80,6 +82,7 @@ impl<T> Batch<T> {
             request: None,
             was_sent: false,
             may_be_stored: false,
+            was_in_doubt: false,
             last_sent: created,
             failures: 0,
         }
@@ -119,7 +122,8 @@ impl<T> Batch<T> {
     /// Moves the records whose index is chosen to a second batch. The first begins at the sequence
     /// of this one, and the second continues it. Neither counts as sent.
     pub fn split(self, is_chosen: impl Fn(usize) -> bool) -> (Self, Self) {
-        let part = || Self { is_closed: true, ..Self::new(self.created) };
+        let was_in_doubt = self.was_in_doubt;
+        let part = || Self { is_closed: true, was_in_doubt, ..Self::new(self.created) };
         let (mut first, mut second) = (part(), part());
         let header = self.header(Codec::None, false, self.records.len());
         let records = Records::new(&header, &self.records).map_while(Result::ok);

@@ -179,9 +179,17 @@ pub struct Outcome<T> {
     pub tags: Vec<T>,
     /// The partition; -1 if none was chosen.
     pub partition: i32,
-    /// The offset of the first record, -1 if the broker did not tell it. After a timeout or a lost
-    /// connection, the records may have been written all the same.
+    /// The offset of the first record, -1 if the broker did not tell it.
     pub offset: Result<i64, ClientError>,
+    /// If `offset` is an error, the broker may have the records all the same.
+    pub may_be_stored: bool,
+}
+
+impl<T> Outcome<T> {
+    /// Returns the outcome of a record that no broker has.
+    fn refused(tag: T, partition: i32, error: ClientError) -> Self {
+        Self { tags: vec![tag], partition, offset: Err(error), may_be_stored: false }
+    }
 }
 
 enum Key {

@@ -129,8 +129,9 @@ impl<T> Queue<T> {
     }
 
     fn finish(&mut self, index: usize, offset: Result<i64, ClientError>, shared: &mut Shared<T>) {
-        if let Some(Batch { tags, .. }) = self.remove(index, shared) {
-            shared.outcomes.push(Outcome { tags, partition: self.partition, offset });
+        if let Some(Batch { tags, was_in_doubt, request, .. }) = self.remove(index, shared) {
+            let (partition, may_be_stored) = (self.partition, was_in_doubt || request.is_some());
+            shared.outcomes.push(Outcome { tags, partition, offset, may_be_stored });
         }
     }
 
@@ -237,6 +238,7 @@ impl<T> Queue<T> {
         let Some(batch) = self.batches.get_mut(index) else { return };
         batch.request = None;
         batch.may_be_stored |= leaves_outcome_open(&response, shared.settings.acks);
+        batch.was_in_doubt |= batch.may_be_stored;
         let (count, size) = (batch.tags.len(), batch.size());
         let took = now.saturating_sub(batch.last_sent);
         self.in_flight -= 1;
@@ -304,8 +306,8 @@ impl<T> Queue<T> {
         let Some(batch) = self.remove(index, shared) else { return };
         let (valid, refused) = batch.split(|record| invalid.contains_key(&record));
         for (tag, error) in refused.tags.into_iter().zip(invalid.values()) {
-            let offset = Err(error.clone());
-            shared.outcomes.push(Outcome { tags: vec![tag], partition: self.partition, offset });
+            let outcome = Outcome::refused(tag, self.partition, error.clone());
+            shared.outcomes.push(Outcome { may_be_stored: refused.was_in_doubt, ..outcome });
         }
         if !valid.tags.is_empty() {
             self.insert(index, valid, shared);
@@ -360,7 +362,7 @@ fn leaves_outcome_open(
 ) -> bool {
     let response = match response {
         Ok(response) => response,
-        Err(error) => return matches!(error, ClientError::Io(_)),
+        Err(error) => return matches!(error, ClientError::Io(_) | ClientError::Answer(_)),
     };
     match ErrorCode::from_code(response.error_code) {
         Some(

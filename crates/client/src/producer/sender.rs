@@ -168,8 +168,8 @@ impl<T> Sender<T> {
     ) -> Option<Appended> {
         let (size, limit) = (max_size(record), self.shared.settings.max_request_size);
         if HEADER_LEN + size > limit {
-            let offset = Err(too_large(HEADER_LEN + size, limit));
-            self.shared.outcomes.push(Outcome { tags: vec![tag], partition: -1, offset });
+            let error = too_large(HEADER_LEN + size, limit);
+            self.shared.outcomes.push(Outcome::refused(tag, -1, error));
             return None;
         }
         let (index, closed_batch) = match partition {
@@ -177,8 +177,8 @@ impl<T> Sender<T> {
             Some(partition) => {
                 let index = usize::try_from(partition).unwrap_or(usize::MAX);
                 let Some(queue) = self.queues.get_mut(index) else {
-                    let offset = Err(ErrorCode::UnknownTopicOrPartition.into());
-                    self.shared.outcomes.push(Outcome { tags: vec![tag], partition, offset });
+                    let error = ErrorCode::UnknownTopicOrPartition.into();
+                    self.shared.outcomes.push(Outcome::refused(tag, partition, error));
                     return None;
                 };
                 (index, queue.close_if_full(size, self.shared.batch_limit))

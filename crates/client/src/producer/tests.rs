@@ -182,7 +182,12 @@ fn produce_with_faults(seed: u64, delivery_timeout: Duration) -> (Vec<usize>, Ve
         world.step();
     }
     let (mut all, mut failed) = (Vec::new(), Vec::new());
-    for Outcome { tags, partition, offset } in std::mem::take(world.sender.outcomes()) {
+    let outcomes = std::mem::take(world.sender.outcomes());
+    for Outcome { tags, partition, offset, may_be_stored } in outcomes {
+        if offset.is_err() && !may_be_stored {
+            let mut stored = world.logs.values().flat_map(|log| &log.numbers);
+            assert!(!stored.any(|number| tags.contains(number)), "stored: {tags:?}");
+        }
         match offset {
             Ok(at) => assert!(world.logs[&partition].numbers[at as usize..].starts_with(&tags)),
             Err(error) if error.code() == Some(ErrorCode::OutOfOrderSequenceNumber) => {

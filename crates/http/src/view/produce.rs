@@ -11,7 +11,6 @@ use ottla_operations::write::{
     Buffers, InputRecord, SearchLimit, SourceTopic, WriteError, WriteOptions, WritePlan,
     content_size,
 };
-use ottla_protocol::ErrorCode;
 use ottla_schemas::Notation;
 use ottla_security::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
@@ -307,7 +306,7 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let gap = plan.finish(&mut producer, SEARCH_LIMIT, 0)?;
     let delivery = flush(producer)?;
     if let Some(error) = delivery.error {
-        return Err(undelivered(error, delivery.count));
+        return Err(undelivered(error, delivery.count, delivery.may_be_stored));
     }
     if let Some(reason) = gap {
         let text = format!(
@@ -320,18 +319,13 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
 }
 
 /// The status is 504 if a second attempt could write records twice.
-fn undelivered(error: ClientError, written: usize) -> Refusal {
-    let is_refused = matches!(error, ClientError::Refused(_))
-        && !matches!(
-            error.code(),
-            Some(ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend)
-        );
+fn undelivered(error: ClientError, written: usize, may_be_stored: bool) -> Refusal {
     let cause = error.to_string();
     let cause = cause.trim_end_matches('.');
-    let reason = match (is_refused, written) {
-        (true, 0) => return error.into(),
-        (true, _) => format!("Only {written} of the records were written: {cause}."),
-        (false, _) => format!("The write was not confirmed, but may have happened: {cause}."),
+    let reason = match (may_be_stored, written) {
+        (true, _) => format!("The write was not confirmed, but may have happened: {cause}."),
+        (false, 0) => return Refusal { reason: invalid(cause).reason, ..error.into() },
+        (false, _) => format!("Only {written} of the records were written: {cause}."),
     };
     Refusal::new(StatusCode::GATEWAY_TIMEOUT, reason)
 }
@@ -361,6 +355,8 @@ pub struct Delivery {
     count: usize,
     /// The tags of the others.
     failed: Vec<i64>,
+    /// The broker may have some of those all the same.
+    may_be_stored: bool,
     /// The text of `error`, which is the first.
     reason: Option<String>,
     #[serde(skip)]
@@ -375,6 +371,7 @@ pub fn flush(mut producer: Producer<i64>) -> Result<Delivery, Refusal> {
             Ok(_) => delivery.count += outcome.tags.len(),
             Err(error) => {
                 delivery.failed.extend(outcome.tags);
+                delivery.may_be_stored |= outcome.may_be_stored;
                 delivery.error.get_or_insert(error);
             }
         }

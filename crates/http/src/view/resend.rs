@@ -129,7 +129,7 @@ fn respond(mut outcome: CopyOutcome) -> Result<Value, Refusal> {
     let failed = Vec::from_iter(outcome.failed.iter().map(|it| [it.partition.into(), it.offset]));
     Ok(json!({
         "count": outcome.copied, "rest": rest, "choices": choices, "doubts": doubts,
-        "refused": failed, "reason": reason,
+        "refused": failed, "may_be_stored": outcome.may_be_stored, "reason": reason,
     }))
 }
 

@@ -367,6 +367,7 @@ impl Writer<'_> {
                 Ok(_) => self.outcome.copied += outcome.tags.len() as u64,
                 Err(error) => {
                     self.outcome.failed.extend(outcome.tags);
+                    self.outcome.may_be_stored |= outcome.may_be_stored;
                     first_error.get_or_insert(error);
                 }
             }

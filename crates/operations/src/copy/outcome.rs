@@ -26,6 +26,8 @@ pub struct CopyOutcome {
     pub sent: u64,
     /// The target has refused these records, or has not acknowledged them.
     pub failed: Vec<RecordPlace>,
+    /// The target may have some of the failed records all the same.
+    pub may_be_stored: bool,
     /// This many records may have been stored twice, which happens only without idempotence.
     pub possible_duplicates: usize,
     /// The target was created with this many partitions.

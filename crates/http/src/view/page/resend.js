@@ -22,9 +22,12 @@ function spans(numbers) {
   return firsts.map((first, at) => first === lasts[at] ? first : `${first}–${lasts[at]}`).join(', ');
 }
 
+/** @type {(places: string, step: { reason?: string, may_be_stored?: boolean }) => Error} */
+const undelivered = (places, step) => new Error(`${step.may_be_stored ? 'Not confirmed, but possibly written' : 'Failed'}: ${places} (${step.reason}).`);
+
 /** @type {(step: Partial<Step>, unit: string) => void} */
-export function checkDelivery({ failed, reason }, unit) {
-  if (failed.length > 0) throw new Error(`Failed: ${unit} ${spans(failed)} (${reason}).`);
+export function checkDelivery(step, unit) {
+  if (step.failed.length > 0) throw undelivered(`${unit} ${spans(step.failed)}`, step);
 }
 
 // Runs `write`, which tells of each part that it has written and of the place after it, and returns the text for the result.
@@ -90,10 +93,11 @@ function describeRest(rest) {
 }
 
 /** @type {(step: CopyStep) => void} */
-function checkStep({ refused, reason }) {
+function checkStep(step) {
+  const { refused, reason } = step;
   if (!reason) return;
   const places = [...Map.groupBy(refused, ([partition]) => partition)].map(([partition, all]) => `offset ${spans(all.map(([, offset]) => offset))} of partition ${partition}`);
-  throw new Error(places.length > 0 ? `Failed: ${places.join('; ')} (${reason}).` : reason);
+  throw places.length > 0 ? undelivered(places.join('; '), step) : new Error(reason);
 }
 
 /** @type {(topic: string, selected: Query) => Promise<void>} */
