@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_broker::BrokerParts;
 use ottla_config::{keys, overridden};
+use ottla_diagnostics::Diagnostics;
 use ottla_metadata::cluster::{ClusterDelta, ClusterImage, ConfigResource};
 use ottla_network::Admissions;
 use ottla_types::TopicPartition;
@@ -87,6 +88,9 @@ pub fn follow(
         following.transactions.apply(image, &following.partitions);
         following.share_state.coordinator.apply(image, &following.partitions);
         delete_group_state(&following, delta, &runtime);
+        for topic in &delta.deleted_topics {
+            Diagnostics::of(&following).recorder.add_deleted(&topic.name);
+        }
         following.image.send_replace(Arc::new(image.clone()));
     };
     let partitions = parts.partitions.clone();

@@ -8,6 +8,7 @@ use ottla_storage::log::LogConfig;
 use ottla_types::{Sort as _, TopicPartition};
 use serde::{Deserialize, Serialize};
 
+use crate::Diagnostics;
 use crate::recorder::{Cause, Finding};
 use crate::report::local;
 use crate::report::state::{PartitionName, Query};
@@ -41,6 +42,11 @@ impl Remark {
         finding: Finding,
         is_refusal: bool,
     ) -> Option<Self> {
+        let recorder = &Diagnostics::of(parts).recorder;
+        let mut deletions = finding.names(Topic).filter_map(|name| recorder.deletion_of(name));
+        if deletions.any(|it| it.wall >= finding.time) {
+            return None;
+        }
         let image = parts.image.borrow().clone();
         let age_ms = parts.clock.wall().0 - finding.time.0;
         let mut topics = finding.names(Topic);

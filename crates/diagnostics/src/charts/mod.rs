@@ -70,6 +70,9 @@ pub struct Flow {
     pub value: Option<f64>,
     /// The true value can be lower.
     pub is_bound: bool,
+    /// This part of a lag was deleted before the group came to it.
+    #[serde(default)]
+    pub gone: i64,
 }
 
 #[derive(Default, Deserialize, Serialize)]
@@ -92,8 +95,15 @@ pub struct Report {
 
 impl Query {
     /// The series and flows in these samples, which have the newest first.
-    fn apply(&self, samples: &VecDeque<Sample>, is_visible: impl Fn(&str) -> bool) -> Report {
+    fn apply(
+        &self,
+        samples: &VecDeque<Sample>,
+        is_visible: impl Fn(&str) -> bool,
+        is_deleted_since: impl Fn(&str, Duration) -> bool,
+    ) -> Report {
         let group = self.group.as_deref();
+        // The traffic of a deleted topic counts only for the whole cluster.
+        let is_about_names = self.flows || self.topic.is_some() || group.is_some();
         let mut visible = HashMap::default();
         let mut is_wanted = |((measure, topic, name), _): &&(Key, f64)| {
             self.topic.as_ref().is_none_or(|it| it == &**topic)
@@ -110,6 +120,9 @@ impl Query {
         for sample in samples.iter() {
             let mut sums = MEASURES.map(|it| (it != Measure::Lag).then_some(0.0));
             for (key, value) in sample.values.iter().filter(&mut is_wanted) {
+                if is_about_names && is_deleted_since(&key.1, sample.end) {
+                    continue;
+                }
                 *sums[key.0 as usize].get_or_insert(0.0) += value;
                 report.is_lag_bound |= sample.bounds.contains(key);
                 let share = match key.0 {
@@ -137,6 +150,7 @@ impl Query {
         report.omitted_flows = flows.len().saturating_sub(MAX_FLOWS);
         for (key @ (measure, topic, name), value) in flows.into_iter().take(MAX_FLOWS) {
             let is_bound = samples.front().is_some_and(|it| it.bounds.contains(key));
+            let gone = samples.front().and_then(|it| it.gone.get(key)).copied().unwrap_or(0);
             let (topic, name) = (topic.to_string(), name.to_string());
             report.flows.push(Flow {
                 measure: *measure,
@@ -144,6 +158,7 @@ impl Query {
                 name,
                 value: known(value),
                 is_bound,
+                gone,
             });
         }
         report
@@ -201,7 +216,9 @@ impl Report {
         }
         let notices = query.group.as_ref().map(|it| recorder.look_at_group(it)).unwrap_or_default();
         let is_visible = |topic: &str| may_describe(ResourceType::Topic, topic);
-        Self { hints, notices, ..recorder.with_samples(|samples| query.apply(samples, is_visible)) }
+        let is_deleted = |topic: &str, time| recorder.is_deleted_since(topic, time);
+        let report = recorder.with_samples(|samples| query.apply(samples, is_visible, is_deleted));
+        Self { hints, notices, ..report }
     }
 
     /// Adds that of another node.
@@ -245,13 +262,29 @@ mod tests {
         add(&mut history, [0, 5], &[(RecordsIn, "a", "", 1.0), (Lag, "a", "g", 0.0)]);
         let late = [(RecordsIn, "a", "", 2.0), (RecordsIn, "b", "", 4.0), (Lag, "a", "g", 9.0)];
         add(&mut history, [5, 16], &late);
-        let mut all = Query::default().apply(&history, |_| true);
-        all.add(Query { topic: Some("a".into()), ..Query::default() }.apply(&history, |_| true));
+        let mut all = Query::default().apply(&history, |_| true, |_, _| false);
+        all.add(Query { topic: Some("a".into()), ..Query::default() }.apply(
+            &history,
+            |_| true,
+            |_, _| false,
+        ));
         assert_eq!(all.series[&RecordsIn], [8.0, 8.0, 2.0].map(Some));
         assert_eq!(all.series[&Lag], [Some(9.0), None, Some(0.0)]);
-        let only_b = Query::default().apply(&history, |topic| topic == "b");
+        let only_b = Query::default().apply(&history, |topic| topic == "b", |_, _| false);
         assert_eq!(only_b.series[&RecordsIn], [4.0, 4.0, 0.0].map(Some));
         assert_eq!(only_b.series[&Lag], [None; 3]);
+    }
+
+    #[test]
+    fn a_deleted_topic_counts_only_for_the_cluster() {
+        let mut history = VecDeque::new();
+        add(&mut history, [0, 5], &[(RecordsIn, "a", "", 1.0), (Writes, "a", "old", 1.0)]);
+        add(&mut history, [5, 10], &[(RecordsIn, "a", "", 2.0)]);
+        let of = |query: Query| query.apply(&history, |_| true, |_, time| time.as_secs() <= 7);
+        assert_eq!(of(Query::default()).series[&RecordsIn], [2.0, 1.0].map(Some));
+        let topic = of(Query { topic: Some("a".into()), ..Query::default() });
+        assert_eq!(topic.series[&RecordsIn], [2.0, 0.0].map(Some));
+        assert_eq!(of(Query { flows: true, ..Query::default() }).flows, []);
     }
 
     #[test]
@@ -260,7 +293,8 @@ mod tests {
         add(&mut history, [0, 5], &[(Writes, "a", "idle", 9.0), (Lag, "a", "deleted", 5.0)]);
         add(&mut history, [5, 35], &[(Writes, "a", "busy", 7.0), (Lag, "a", "g", 3.0)]);
         add(&mut history, [35, 40], &[(Lag, "a", "g", 0.0)]);
-        let flows = Query { flows: true, ..Query::default() }.apply(&history, |_| true).flows;
+        let flows =
+            Query { flows: true, ..Query::default() }.apply(&history, |_| true, |_, _| false).flows;
         let flows = Vec::from_iter(flows.iter().map(|it| (&*it.name, it.value.unwrap())));
         assert_eq!(flows, [("busy", 6.0), ("idle", 0.0), ("g", 0.0)]);
     }

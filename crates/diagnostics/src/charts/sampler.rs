@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker::ends::ends;
 use ottla_broker::{Broadcast, BrokerParts};
+use ottla_client::offsets::EARLIEST;
 use ottla_system::sys::clock::sleep;
 use ottla_system::sys::hash::HashMap;
 use ottla_types::{SortedMap, SortedSet};
@@ -60,16 +62,27 @@ pub async fn run(parts: &BrokerParts, leaders: &Broadcast) {
             add(key, lag);
         }
         let offsets = groups.offsets.iter().map(|it| {
-            let lag = it.end.map(|end| end.0.saturating_sub(it.committed.0).max(0));
+            // A group that is beyond the end has not caught up. Its consumers will be reset.
+            let lag = it.end.map(|end| end.0.saturating_sub(it.committed.0)).filter(|it| *it >= 0);
             (&it.group, &it.partition, it.committed, lag)
         });
         let shares = groups.shares.iter();
         let shares = shares.map(|it| (&it.group, &it.partition, it.state.start_offset, it.lag()));
-        for (group, partition, offset, lag) in offsets.chain(shares) {
+        let positions = Vec::from_iter(offsets.chain(shares));
+        let lagging = positions.iter().filter(|(.., lag)| *lag > Some(0)).map(|it| it.1).collect();
+        let starts = ends(leaders, parts, &image, lagging, EARLIEST).await;
+        let mut gone = SortedMap::<Key, i64>::new();
+        for (group, partition, offset, lag) in positions {
             let key = |measure| (measure, Arc::clone(&partition.topic), Arc::clone(group));
             add(key(Measure::Lag), lag.map_or(f64::NAN, |lag| lag as f64));
             totals.insert((key(Measure::Reads), partition.partition), offset.0.unsigned_abs());
+            let deleted = starts.get(partition).map_or(0, |first| first.0.saturating_sub(offset.0));
+            if let deleted @ 1.. = deleted.min(lag.unwrap_or(0)) {
+                *gone.entry(key(Measure::Lag)).or_default() += deleted;
+            }
         }
+        // The counters of a topic that was created again begin anew.
+        before.retain(|((_, topic, _), _), _| !recorder.is_deleted_since(topic, start));
         for (counter @ (key, _), total) in &totals {
             // Counters begin at 0, but a group can begin anywhere.
             let first = if key.0 == Measure::Reads { *total } else { 0 };
@@ -84,7 +97,7 @@ pub async fn run(parts: &BrokerParts, leaders: &Broadcast) {
             });
         let dormant = of_dormant.len();
         values.extend(of_dormant);
-        recorder.add_sample(Sample { start, end, values, dormant, bounds });
+        recorder.add_sample(Sample { start, end, values, dormant, bounds, gone });
         let took = parts.clock.monotonic().saturating_sub(end);
         pause = STEP.saturating_sub(took).max(took * PAUSE_FACTOR).min(MAX_PAUSE);
         (before, start) = (totals, end);

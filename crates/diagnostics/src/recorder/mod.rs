@@ -38,6 +38,7 @@ use self::observations::Observations;
 use self::requests::Requests;
 use self::samples::Samples;
 use self::table::Table;
+use self::topics::Deletion;
 
 /// In bytes.
 pub const BUDGET: usize = 12 << 20;
@@ -56,6 +57,7 @@ pub struct Recorder {
     findings: Mutex<Findings>,
     samples: Mutex<Samples>,
     auto_created: Mutex<Table<Arc<str>, Timestamp>>,
+    deleted: Mutex<Table<Arc<str>, Deletion>>,
 }
 
 impl Recorder {
@@ -72,6 +74,7 @@ impl Recorder {
             findings: Mutex::default(),
             samples: Mutex::default(),
             auto_created: Mutex::default(),
+            deleted: Mutex::default(),
         })
     }
 
@@ -120,5 +123,6 @@ impl Recorder {
         self.findings.lock().retain(keep);
         self.samples.lock().retain(keep);
         self.auto_created.lock().retain(&mut |used, bytes| keep(used + IN_USE, bytes));
+        self.deleted.lock().retain(&mut |used, bytes| keep(used + IN_USE, bytes));
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_system::sys::hash::HashSet;
-use ottla_types::SortedSet;
+use ottla_types::{SortedMap, SortedSet};
 use serde::{Deserialize, Serialize};
 
 use super::Recorder;
@@ -45,6 +45,8 @@ pub struct Sample {
     pub dormant: usize,
     /// The lags that are only upper bounds. Only the newest sample keeps them.
     pub bounds: SortedSet<Key>,
+    /// The part of each lag that was deleted unread. Only the newest sample keeps it.
+    pub gone: SortedMap<Key, i64>,
 }
 
 #[derive(Debug, Default)]
@@ -63,7 +65,8 @@ fn value_bytes((key, _): &(Key, f64)) -> usize {
 impl Weigh for Sample {
     fn weigh(&self) -> usize {
         let values: usize = self.values.iter().map(value_bytes).sum();
-        size_of::<Self>() + values + self.bounds.len() * size_of::<Key>()
+        let gone = self.gone.len() * size_of::<(Key, i64)>();
+        size_of::<Self>() + values + self.bounds.len() * size_of::<Key>() + gone
     }
 }
 
@@ -76,6 +79,7 @@ impl Sample {
         self.values.retain(|(key, value)| *value != 0.0 || known.insert(Arc::clone(&key.2)));
         self.values.shrink_to_fit();
         self.bounds = SortedSet::default();
+        self.gone = SortedMap::default();
     }
 
     /// A sample goes as a whole, so one that exceeds the budget would leave nothing.
