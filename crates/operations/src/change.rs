@@ -128,6 +128,10 @@ impl fmt::Display for Change {
             Self::RemovePassword(user, hash) => {
                 format!("Remove the {} password of {user}.", hash.name())
             }
+            // Kafka's "no limit" is the largest long, which a floating-point number cannot hold exactly.
+            Self::Quota(entity, key, Some(limit)) if *limit >= i64::MAX as f64 => {
+                format!("Set {key} of {entity} to unlimited.")
+            }
             Self::Quota(entity, key, Some(limit)) => format!("Set {key} of {entity} to {limit}."),
             Self::Quota(entity, key, None) => format!("Remove {key} of {entity}."),
         };
