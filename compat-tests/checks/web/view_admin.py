@@ -81,6 +81,7 @@ def a_lag_says_which_records_are_gone(visit: Visit) -> None:
     visit.broker.run("produce emptied", "record\n" * 10)
     visit.broker.run("groups reset-offsets late --create --topic emptied --to-offset 2 --execute")
     visit.broker.run("topics empty emptied")
+    visit.go("flow?node=group:late", "lag 8, 8 deleted unread", "reads emptied 0 8 8 deleted unread")
     visit.go("groups/late", "Lag 8 8 deleted unread", "those records are gone")
     visit.use("Reset offsets")
     visit.fill(to="offset", offset="99")
@@ -346,7 +347,8 @@ class Registry(BaseHTTPRequestHandler):
             self.server.is_closing.wait()
             return
         version = {"subject": "far-value", "version": 1, "id": 1, "schema": schema("a")}
-        body = {"/subjects": ["far-value"], "/subjects/far-value/versions": [1]}.get(self.path.partition("?")[0], version)
+        bodies = {"/subjects": ["far-value"], "/subjects/far-value/versions": [1], "/config/far-value": {"compatibilityLevel": "FULL"}}
+        body = bodies.get(self.path.partition("?")[0], version)
         status = behavior if isinstance(behavior, int) else 200
         text = json.dumps(body if status == 200 else {"error_code": status, "message": "Not today"}).encode()
         self.send_response(status)

@@ -66,6 +66,60 @@ def the_focus_stays_with_its_row(visit: Visit) -> None:
     same(visit.browser.run("document.activeElement.textContent"), "row-z", "the link with the focus")
 
 
+def the_focus_stays_among_rows_that_begin_alike(visit: Visit) -> None:
+    visit.broker.run("topics create alike --partitions 2")
+    visit.broker.run("produce alike --partition 1", "v\n")
+    visit.broker.run("groups reset-offsets alike --create --topic alike:1 --to-earliest --execute")
+    visit.go("groups/alike", "Lag 1 Type")
+    visit.tab_to("td button", "Reset")
+    visit.broker.run("groups reset-offsets alike --topic alike --to-latest --execute")
+    visit.see("alike 0 0 0 0", "alike 1 1 1 0")
+    same(visit.browser.run("document.activeElement.closest('tr').cells[1].textContent"), "1", "the partition with the focus")
+
+
+def a_topic_has_nothing_of_its_predecessor(visit: Visit) -> None:
+    visit.broker.run("topics create reborn --partitions 1 --config max.message.bytes=1000")
+    visit.broker.run("console-producer --topic reborn", "x" * 2000)
+    visit.go("topics/reborn", "MESSAGE_TOO_LARGE")
+    visit.broker.run("topics delete reborn")
+    visit.broker.run("topics create reborn --config max.message.bytes=1000 --config retention.ms=-1 --config retention.bytes=1GB")
+    visit.see("Retention 1 GB per partition")
+    refute("MESSAGE_TOO_LARGE", visit.browser.text())
+
+
+def an_open_record_follows_the_right_to_write(visit: Visit) -> None:
+    with own_broker(visit) as (page, broker):
+        post(page.address, "create-topic", name="guarded")
+        wait("the topic", lambda: post(page.address, "produce", name="guarded", key="k", value="v")[0] == 200)
+        page.go("topics/guarded", "1 record")
+        page.open_record()
+        broker.stop()
+        page.see("Broker 1, state unknown")
+        with broker.properties.open("a") as file:
+            file.write("\nottla.http.view.write.enable=false\n")
+        broker.start()
+        page.expect(".record button:disabled", ["Resend", "Delete this key"])
+
+
+def only_settings_that_can_change_offer_it(visit: Visit) -> None:
+    visit.broker.run("produce settled", "v\n")
+    visit.broker.run("groups reset-offsets settlers --create --topic settled --to-earliest --execute")
+    for path in "brokers/1?filter=min.insync", "brokers/1?filter=ssl.keystore.", "topics/__consumer_offsets/settings?filter=segment":
+        visit.go(path, "Source")
+        same([path, set(visit.texts(".settings td.actions"))], [path, {"read-only"}])
+
+
+def a_broker_that_is_gone_is_not_waited_for(visit: Visit) -> None:
+    binary = software.ottla()
+    with tempfile.TemporaryDirectory() as directory, serving([binary, "cluster", "--temporary"], Path(directory, "log")) as ready:
+        page = Page(visit.browser, f"http://{ready['nodes'][0]['http']}")
+        tool(binary, "faults", "--url", f"http://{ready['control']}", "kill-node", "2")
+        page.go("brokers", "Broker 2 is fenced")
+        page.go("brokers/2", "Broker 2 is fenced, so it cannot be asked")
+        page.go("brokers/9", "There is no broker 9.")
+        visit.browser.open("about:blank")
+
+
 def schemas_and_security_follow_other_clients(visit: Visit) -> None:
     visit.go("schemas?filter=late", "No subjects match")
     post(visit.address, "register-schema", name="late-value", schema=json.dumps({"schema": schema("a")}))
@@ -76,6 +130,9 @@ def schemas_and_security_follow_other_clients(visit: Visit) -> None:
     visit.go("security/quotas", "No quotas.")
     visit.broker.run(f"configs --alter --entity-type clients --entity-name free --add-config producer_byte_rate={2**63 - 1}")
     visit.see("Client id free producer_byte_rate unlimited")
+    visit.use("Set quota")
+    visit.fill(client="other", value="unlimited")
+    visit.see("of client-id other to unlimited.")
 
 
 def a_live_tail_keeps_its_records_for_a_filter(visit: Visit) -> None:
@@ -91,6 +148,14 @@ def a_live_tail_keeps_its_records_for_a_filter(visit: Visit) -> None:
     visit.browser.press(ESCAPE)
     visit.fill(text="")
     visit.expect(VALUES, ["red too", "blue", "red"])
+
+
+def a_live_tail_follows_a_transaction_to_its_end(visit: Visit) -> None:
+    visit.broker.run("topics create paid --partitions 1")
+    visit.go("topics/paid?from=end", "Waiting for new records")
+    visit.broker.run("producer-perf-test --topic paid --num-records 4 --record-size 5 --throughput 1 --transactional-id payer --transaction-duration-ms 60000")
+    visit.see("4 records")
+    visit.expect(".records .badge", [])
 
 
 def see_a_held_request(page: Page, binary: Path, control: str, address: str) -> None:
@@ -169,16 +234,19 @@ def a_lost_response_causes_no_duplicate(visit: Visit) -> None:
 
 
 def a_write_is_in_doubt_only_if_it_can_be_stored(visit: Visit) -> None:
-    with own_broker(visit, "ottla.faults.enable=true") as (page, broker):
-        post(page.address, "create-topic", name="shaky")
-        for error, text in ("NOT_ENOUGH_REPLICAS", "Nothing was written"), ("NOT_ENOUGH_REPLICAS_AFTER_APPEND", "may have happened"):
-            tool(broker.binary, "faults", "--url", page.address, "fail", "Produce", error)
-            page.go("topics/shaky", "No records")
-            page.use("Produce")
-            page.fill(value="v")
-            page.confirm()
-            page.see(text)
-            tool(broker.binary, "faults", "--url", page.address, "clear-rules")
+    binary = software.ottla()
+    with tempfile.TemporaryDirectory() as directory, serving([binary, "cluster", "--temporary"], Path(directory, "log")) as ready:
+        first = ready["nodes"][0]
+        page = Page(visit.browser, f"http://{first['http']}")
+        tool(binary, "topics", "create", "shaky", "--replica-assignment", "1:3", "--config", "min.insync.replicas=2", "-b", first["address"])
+        tool(binary, "faults", "--url", f"http://{ready['control']}", "kill-node", "3")
+        page.go("topics/shaky", "1 under-replicated")
+        page.use("Produce")
+        page.fill(value="v")
+        page.confirm()
+        page.see("Nothing was written")
+        refute("Write anyway", page.browser.text())
+        visit.browser.open("about:blank")
 
 
 def a_preview_refuses_records_without_a_key_for_a_compacted_topic(visit: Visit) -> None:
@@ -347,6 +415,10 @@ def pages_say_that_a_registry_fails(visit: Visit) -> None:
             page.see("Versions 1")
             registry.behavior = 200
             page.expect("#trouble", [""])
+        registry.behavior = ["GET /config/far-value"]
+        page.see("Compatibility unknown", "The compatibility level cannot be read")
+        registry.behavior = 200
+        page.see("Compatibility FULL")
         post(page.address, "create-topic", name="far")
         record = json.dumps({"value": {"base64": base64.b64encode(b"\0\0\0\0\x01\x0e").decode()}})
         wait("the topic", lambda: post(page.address, "produce", name="far", record=record, anyway="true")[0] == 200)
@@ -381,7 +453,9 @@ STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_
          a_key_is_deleted_in_every_partition, searches_ignore_case_and_outer_blanks, an_error_names_the_field_of_the_form, a_sample_button_has_a_name,
          pages_fit_a_phone, pages_say_that_a_registry_fails, the_preview_of_a_setting_is_the_brokers_plan, a_setting_without_a_value_is_not_overwritten,
          a_user_links_to_the_acls_that_apply, names_that_cannot_work_are_refused, the_focus_stays_with_its_row,
-         a_search_finds_short_records_once_the_registry_is_back, a_write_is_in_doubt_only_if_it_can_be_stored]
+         a_search_finds_short_records_once_the_registry_is_back, a_write_is_in_doubt_only_if_it_can_be_stored,
+         the_focus_stays_among_rows_that_begin_alike, a_topic_has_nothing_of_its_predecessor, an_open_record_follows_the_right_to_write,
+         only_settings_that_can_change_offer_it, a_broker_that_is_gone_is_not_waited_for, a_live_tail_follows_a_transaction_to_its_end]
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:

@@ -58,6 +58,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tracing::{error, warn};
 
 use self::access::rules::Rule;
+pub use self::configs::alteration::is_store;
 use self::quotas::Meter;
 use self::refusals::Notes;
 use self::table::{Forwarding, Row};

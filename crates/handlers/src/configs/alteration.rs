@@ -209,8 +209,8 @@ fn is_read_only(name: &str) -> bool {
     key.is_some_and(advertised::is_read_only)
 }
 
-/// Key and trust stores are settings of listeners.
-fn is_store(name: &str) -> bool {
+/// Returns true for the settings of key and trust stores, which can only be changed for a listener.
+pub fn is_store(name: &str) -> bool {
     matches!(
         name,
         "ssl.keystore.type"

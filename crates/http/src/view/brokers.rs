@@ -1,5 +1,7 @@
 //! The settings and log directories of brokers.
 
+use hyper::StatusCode;
+use ottla_client::check;
 use ottla_metadata::cluster::Topic;
 use ottla_operations::configs::Resource;
 use ottla_protocol::messages::describe_log_dirs_request::{
@@ -7,7 +9,7 @@ use ottla_protocol::messages::describe_log_dirs_request::{
 };
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResponse;
 use ottla_security::acl::{CLUSTER_NAME, Operation};
-use ottla_types::{SortedMap, TopicPartition};
+use ottla_types::{BrokerId, SortedMap, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::settings::{self, Setting};
@@ -36,19 +38,36 @@ struct Directory {
     free: i64,
 }
 
+/// Refuses at once a broker that the client would search for until its time is up.
+pub fn require_running(source: &Source<'_>, id: i32) -> Result<(), Refusal> {
+    match source.image.broker(BrokerId(id)) {
+        None => Err(Refusal::not_found(format!("There is no broker {id}."))),
+        Some(broker) if broker.fenced && broker.id != source.broker.parts.node_id => {
+            let reason = format!("Broker {id} is fenced, so it cannot be asked for its settings.");
+            Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, reason))
+        }
+        Some(_) => Ok(()),
+    }
+}
+
 /// The settings and log directories of a broker.
 pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Broker, Refusal> {
     let cluster = ottla_security::acl::ResourceType::Cluster;
-    let mut settings = Vec::new();
-    if source.allows(Operation::DescribeConfigs, cluster, CLUSTER_NAME) {
-        settings = settings::list(source, &Resource::Broker(query.id.to_string()))?;
-        if !source.may_describe_cluster() {
-            return Ok(Broker { directories: Vec::new(), settings });
-        }
+    let sees_settings = source.allows(Operation::DescribeConfigs, cluster, CLUSTER_NAME);
+    if !sees_settings {
+        source.require(Operation::Describe, cluster, CLUSTER_NAME)?;
     }
-    source.require(Operation::Describe, cluster, CLUSTER_NAME)?;
+    require_running(source, query.id)?;
+    let mut settings = Vec::new();
+    if sees_settings {
+        settings = settings::list(source, &Resource::Broker(query.id.to_string()))?;
+    }
+    if !source.may_describe_cluster() {
+        return Ok(Broker { directories: Vec::new(), settings });
+    }
     let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
     let described: DescribeLogDirsResponse = source.client.call_broker(query.id, &request)?;
+    check(described.error_code, None)?;
     let directories = described.results.iter().map(|directory| Directory {
         path: directory.log_dir.to_string(),
         failed: directory.error_code != 0,

@@ -164,9 +164,16 @@ pub fn list(source: &mut Source<'_>, query: &ListQuery) -> Result<Value, Refusal
 
 fn look_up(source: &mut Source<'_>, group: ListedGroup) -> Result<Found, Refusal> {
     let (name, kind) = (&group.group_id, type_of(&group));
-    // The group may have been deleted meanwhile, or may not be one of consumers.
     let described = groups::describe_as(&mut source.client, name, kind);
-    let members = described.and_then(|it| hide_topics(source, name, it)).ok().map(|it| it.members);
+    let members = match described.and_then(|it| hide_topics(source, name, it)) {
+        Ok(group) => Some(group.members),
+        // Without its members, the group would seem not to read their topics.
+        Err(error) if error.may_pass() || matches!(error, ClientError::TimedOut(_)) => {
+            return Err(error.into());
+        }
+        // The group may have been deleted meanwhile, or may not be one of consumers.
+        Err(_) => None,
+    };
     // An error here must not look like a group without lag.
     let progress = progress(source, name, kind)?;
     Ok(Found { listed: group, members, progress })

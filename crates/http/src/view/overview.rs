@@ -27,6 +27,8 @@ pub struct Overview {
     under_replicated: usize,
     /// Partitions without leader.
     offline: usize,
+    /// Some groups have no coordinator, so no broker lists them.
+    has_offline_groups: bool,
     /// Only for those who may describe the cluster.
     counters: Option<Counters>,
     /// The principal, if the page has a login.
@@ -94,6 +96,8 @@ pub fn overview(source: &Source<'_>) -> Overview {
         partitions,
         under_replicated,
         offline: count(None),
+        has_offline_groups: (image.topic("__consumer_offsets"))
+            .is_some_and(|topic| topic.partitions.iter().any(|it| it.leader.is_none())),
         counters: sees_cluster.then(|| counters(source)),
         user: source.user.login.as_ref().map(ToString::to_string),
         writable: parts.config.current().get(keys::OTTLA_HTTP_VIEW_WRITE_ENABLE),

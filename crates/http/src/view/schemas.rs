@@ -233,18 +233,21 @@ pub struct Query {
 #[derive(Serialize)]
 pub struct Subject {
     versions: Vec<i32>,
-    /// `None` if the registry does not tell it to this user.
     compatibility: Option<String>,
+    /// Why the level is missing. It needs another right than the schema, so the page goes on without it.
+    compatibility_problem: Option<String>,
     shown: SchemaVersion,
 }
 
 pub fn describe(source: &Source<'_>, query: &Query) -> Result<Subject, Refusal> {
     let registry = source.registry()?;
-    Ok(Subject {
-        shown: registry.version(&query.name, query.version)?,
-        versions: registry.versions(&query.name)?,
-        compatibility: registry.compatibility(&query.name).ok(),
-    })
+    let shown = registry.version(&query.name, query.version)?;
+    let versions = registry.versions(&query.name)?;
+    let (compatibility, compatibility_problem) = match registry.compatibility(&query.name) {
+        Ok(level) => (Some(level), None),
+        Err(error) => (None, Some(error.to_string())),
+    };
+    Ok(Subject { versions, compatibility, compatibility_problem, shown })
 }
 
 #[derive(Deserialize)]

@@ -1,15 +1,18 @@
 //! Lists and changes the settings of topics and brokers.
 
 use hyper::StatusCode;
-use ottla_client::ClientError;
-use ottla_config::Scope;
 use ottla_config::ignored::of_stored;
+use ottla_config::{Scope, keys};
+use ottla_handlers::is_store;
+use ottla_metadata::cluster::features::ELR_VERSION;
 use ottla_operations::configs::{self, ConfigPlan, Resource};
 use ottla_operations::topics::AlterPlan;
 use ottla_operations::typed::trimmed;
 use ottla_types::Sort as _;
 use serde::{Deserialize, Serialize};
 
+use super::brokers::require_running;
+use super::changes::is_internal;
 use super::{Refusal, Source};
 
 #[derive(Serialize)]
@@ -23,20 +26,23 @@ pub struct Setting {
     description: Option<String>,
     /// True if the value is set dynamically for this very topic or broker, so it can be removed.
     own: bool,
-    /// True if a change would have an effect, or if there is a value to remove.
+    /// True if a change would be accepted and have an effect, or if there is a value to remove.
     editable: bool,
 }
 
 /// The settings of a topic or broker, those that were changed first. Only a broker itself knows its
 /// own.
-pub fn list(source: &mut Source<'_>, resource: &Resource) -> Result<Vec<Setting>, ClientError> {
+pub fn list(source: &mut Source<'_>, resource: &Resource) -> Result<Vec<Setting>, Refusal> {
     let node = source.broker.parts.config.current();
     let configs = configs::documented(&mut source.client, resource.clone())?;
+    let is_locked = matches!(resource, Resource::Topic(name) if is_internal(source, name));
     let mut settings = Vec::from_iter(configs.into_iter().map(|config| {
         let (own, text) = (resource.owns(&config), config.value.as_deref().unwrap_or_default());
+        let has_effect = of_stored(&node, scope(resource), &config.name, text).is_none();
         Setting {
             own,
-            editable: own || of_stored(&node, scope(resource), &config.name, text).is_none(),
+            editable: !is_locked
+                && (own || !is_refused(source, resource, &config.name) && has_effect),
             name: config.name.to_string(),
             value: config.value.map(|value| value.to_string()),
             secret: config.is_sensitive,
@@ -46,6 +52,13 @@ pub fn list(source: &mut Source<'_>, resource: &Resource) -> Result<Vec<Setting>
     }));
     settings.order_by_key(|setting| setting.origin == DEFAULT);
     Ok(settings)
+}
+
+/// Returns true if a single broker takes no value at all under this name.
+fn is_refused(source: &Source<'_>, resource: &Resource, key: &str) -> bool {
+    let is_of_cluster =
+        key == keys::MIN_INSYNC_REPLICAS.name && source.image.feature_level(ELR_VERSION) > 0;
+    matches!(resource, Resource::Broker(_)) && (is_of_cluster || is_store(key))
 }
 
 const DEFAULT: &str = "default";
@@ -94,6 +107,9 @@ impl Form {
     }
 
     pub fn of_broker(&self, source: &mut Source<'_>, id: &str) -> Result<ConfigPlan, Refusal> {
+        if let Ok(id) = id.parse() {
+            require_running(source, id)?;
+        }
         let broker = Resource::Broker(id.to_owned());
         self.check(source, &broker)?;
         let change = [(&*self.key, self.value.as_deref())];

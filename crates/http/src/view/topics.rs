@@ -153,9 +153,16 @@ pub fn offsets(
             && source.may_describe_topic(&name.topic)
     };
     let wanted = partitions.iter().filter(has_leader).map(|name| (name.clone(), time)).collect();
-    let found = list_offsets(&mut source.client, &wanted)?.into_iter();
-    let found = found.filter_map(|(name, offset)| Some((name, offset.ok()?)));
-    Ok(found.filter(|(_, offset)| *offset >= 0).collect())
+    let mut found = Vec::new();
+    for (name, offset) in list_offsets(&mut source.client, &wanted)? {
+        match offset {
+            Ok(offset @ 0..) => found.push((name, offset)),
+            // A missing start or end is shown as unknown, but a missing time as "no such record".
+            Err(error) if time >= 0 => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(found.into_iter().collect())
 }
 
 #[derive(Deserialize)]
@@ -166,6 +173,8 @@ pub struct Query {
 #[derive(Serialize)]
 pub struct Description {
     id: String,
+    /// Only the first [`PARTITIONS`] of these are described.
+    partition_count: usize,
     partitions: Vec<Partition>,
     settings: Vec<Setting>,
     /// True if the web UI refuses to change this topic.
@@ -209,5 +218,6 @@ pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, R
         tiers: tiers.next(),
     });
     let internal = is_internal(source, &topic.name);
-    Ok(Description { id: uuid_text(topic.id), partitions: described.collect(), settings, internal })
+    let (id, partition_count) = (uuid_text(topic.id), topic.partitions.len());
+    Ok(Description { id, partition_count, partitions: described.collect(), settings, internal })
 }

@@ -59,7 +59,7 @@ pub fn statuses(
     }
     let producers =
         transactions::producers(client, &SortedSet::from([fetched.name.clone()]), None)?;
-    let producers: Vec<_> = producers.into_values().flatten().flatten().collect();
+    let producers = producers.into_values().next().ok_or(ClientError::MissingResult)??;
     for (id, offsets) in undecided {
         let producer = producers.iter().find(|producer| producer.producer_id == id);
         let start = producer.map_or(-1, |producer| producer.current_txn_start_offset);

@@ -8,13 +8,16 @@ import { number, size } from './values.js';
 
 /** @type {Page} */
 export async function brokers() {
-  const { clusterId, version, topics, partitions, controllerId, brokers: all } = await get('overview');
+  const { clusterId, version, topics, partitions, controllerId, nodeId, brokers: all } = await get('overview');
+  // Only a controller fences a broker that has stopped.
+  /** @type {(id: number) => Content} */
+  const unfenced = id => controllerId === null && id !== nodeId ? badge('unknown', 'warning') : badge('running', 'good');
   return [
     heading('Brokers'),
     facts(['Topics', number(topics)], ['Partitions', number(partitions)], ['Version', `Ottla ${version}`], ['Cluster id', clusterId]),
     table('brokers', [
       ['Broker', 'id', '', one => [anchor(link('brokers', one.id), `Broker ${one.id}`), one.id === controllerId && badge('active controller')]],
-      ['State', 'fenced', '', one => one.fenced ? badge('fenced', 'alert') : badge('running', 'good')],
+      ['State', 'fenced', '', one => one.fenced ? badge('fenced', 'alert') : unfenced(one.id)],
       ['Leader partitions', 'leads', 'number'],
       ['Listeners', 'listeners', '', one => one.listeners.join(' ')],
       all.some(one => one.rack) && ['Rack', 'rack', 'wide'],

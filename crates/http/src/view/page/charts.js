@@ -1,6 +1,6 @@
 // The last minutes: charts, and the hints that come with them.
 import { link, place, setQuery } from './address.js';
-import { anchor, button, element, small } from './elements.js';
+import { anchor, badge, button, element, small } from './elements.js';
 import { number, rate, size, time } from './values.js';
 
 const MIN_POINTS = 24; // a short history is not stretched further
@@ -44,6 +44,12 @@ export function lagSum(lag, missing, uncommitted) {
   return missing > 0 ? 'unknown' : `≤ ${number(lag)}`;
 }
 
+// A lag also counts records that were deleted before the group came to them.
+/** @type {(gone: number) => string | false} */
+export const goneText = gone => gone > 0 && `${number(gone)} deleted unread`;
+/** @type {(gone: number) => Content} */
+export const goneBadge = gone => gone > 0 && badge(String(goneText(gone)), 'warning');
+
 /** @type {(history: Minutes) => Content} */
 export const uncounted = ({ missing }) => missing.length > 0
   && small(`This leaves out broker ${missing.join(', ')}, which ${missing.length > 1 ? 'are' : 'is'} down or without a web UI.`);
@@ -53,9 +59,9 @@ export const charts = (history, ...measures) => history
   && element('section', { 'aria-label': 'The last minutes' }, element('div', { class: 'charts' }, measures.map(one => chart(one, history))), uncounted(history));
 
 /** @type {(hint: Hint) => HTMLElement} */
-function hint({ text, topic, group, time_ms: at, count: times, is_refusal: isRefusal, is_past: isPast }) {
+function hint({ kind, client_id: client, text, topic, group, time_ms: at, count: times, is_refusal: isRefusal, is_past: isPast }) {
   const [title, pastTitle] = isRefusal ? ['Refused', 'Refused earlier'] : ['Hint', 'Earlier hint'];
-  return element('p', { class: isPast && 'past' }, element('b', {}, `${isPast ? pastTitle : title}: `), text, ' ', small(
+  return element('p', { class: isPast && 'past', 'data-row': JSON.stringify([kind, client, topic, group]) }, element('b', {}, `${isPast ? pastTitle : title}: `), text, ' ', small(
     times > 1 && `${number(times)} times, `, isPast && 'not since ', time(at).slice(0, 19),
     topic && [' · ', anchor(link('topics', topic), topic)], group && [' · ', anchor(link('groups', group), group)]));
 }

@@ -26,19 +26,16 @@ export function element(name, properties, ...children) {
 /** @type {(child: Content) => Node} */
 export const nodeOf = child => child instanceof Node ? child : new Text(child == null || child === false ? '' : visible(String(child)));
 
+// Only its key tells which row an element stands for. Its text can change, and can be that of another.
+/** @type {(node: Node) => string | null} */
+const keyOf = node => node instanceof Element ? node.getAttribute('data-row') : null;
+
 // Gives each new row the element that has shown it so far, so that focus and selection stay with a row when others come or go.
 /** @type {(body: Element, rows: ChildNode[]) => void} */
 function alignRows(body, rows) {
-  const free = new Set(body.childNodes);
-  /** @type {ChildNode[]} */
-  const matches = [];
-  // An unchanged row is matched first, because several rows can begin with the same name.
-  for (const isWhole of [true, false]) {
-    /** @type {(row: ChildNode) => string} */
-    const keyOf = row => (isWhole ? row : row.firstChild).textContent;
-    const byKey = Map.groupBy(free, keyOf);
-    rows.forEach((row, at) => free.delete(matches[at] ??= byKey.get(keyOf(row))?.shift()));
-  }
+  const byKey = Map.groupBy(body.childNodes, keyOf);
+  const matches = rows.map(row => byKey.get(keyOf(row))?.shift());
+  const free = [...byKey.values()].flat();
   free.forEach(row => row.remove());
   const focused = document.activeElement;
   let next = body.firstChild;
@@ -47,7 +44,7 @@ function alignRows(body, rows) {
     else body.insertBefore(row, next);
   }
   // A row that is moved loses the focus.
-  if (focused instanceof HTMLElement && body.contains(focused)) focused.focus({ preventScroll: true });
+  if ((focused instanceof HTMLElement || focused instanceof SVGElement) && body.contains(focused)) focused.focus({ preventScroll: true });
 }
 
 // Makes the children of an element equal to others. It changes those that exist, which keeps focus, selection and scroll
@@ -69,7 +66,7 @@ export function update(parent, children) {
     for (const name of ['onclick', 'oninput', 'onchange', 'onsubmit']) Reflect.set(old, name, Reflect.get(child, name));
     const chosen = child instanceof HTMLSelectElement && child.value;
     const inner = [...child.childNodes];
-    if (old.matches('tbody.rows')) alignRows(old, inner);
+    if (inner.some(keyOf)) alignRows(old, inner);
     update(old, inner);
     // A select that was used ignores its attributes.
     if (old instanceof HTMLSelectElement && old.value !== chosen) old.value = String(chosen);

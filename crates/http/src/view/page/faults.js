@@ -48,7 +48,7 @@ export async function faults(_, { filter }) {
       ['Topics', 'topics', 'short wide', one => [one.topics.join(', '), one.group !== null && small(`group ${one.group}`)]],
       ['Result', 'error', '', result],
       ['Duration', 'duration_ms', 'number', one => `${one.duration_ms.toFixed(1)} ms`],
-    ], requests, empty(filter ? `No recent request matches “${filter}”.` : 'No requests.', filter && 'Only the latest requests are kept.'))),
+    ], requests, empty(filter ? `No recent request matches “${filter}”.` : 'No requests.', filter && 'Only the latest requests are kept.'), ['time_ms', 'address', 'api'])),
     matching > requests.length && small(`These are the latest ${number(requests.length)} of ${count(matching, 'request')}.`),
   ];
 }

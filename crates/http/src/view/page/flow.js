@@ -1,7 +1,7 @@
 // Who talks to whom: clients, the topics that they write, and the groups that read them.
 import { encoded, link, setQuery } from './address.js';
 import { getHistory, session } from './api.js';
-import { hints, lagSum, uncounted } from './charts.js';
+import { goneBadge, goneText, hints, lagSum, uncounted } from './charts.js';
 import { anchor, bar, button, element, empty, heading, small, visible } from './elements.js';
 import { shortened } from './names.js';
 import { isFound, search, sorted, table } from './tables.js';
@@ -41,7 +41,7 @@ export async function flow(_, query) {
     ] }),
     bar(search('Search clients, topics or groups', filter), small('Records per second, over the last 30 s. Click a box to see only its connections.',
       history.omitted_flows > 0 && ` Left out: ${count(history.omitted_flows, 'quiet flow')}.`), uncounted(history)),
-    edges.length ? diagram(edges, all, selection) : empty(filter ? `Nothing matches “${filter}”.` : 'No traffic yet.',
+    edges.length ? diagram(edges, all, selection) : empty(filter ? `Nothing matches “${filter}”.` : 'No recent traffic.',
       'A client appears a few seconds after it has written a record, and a group after it has joined or committed.'),
     sharedBoxes(edges),
     hints(history, Infinity),
@@ -72,8 +72,8 @@ function flowTable(edges, query) {
       ['Action', 'reads', '', one => one.reads ? 'reads' : 'writes'],
       ['Topic', 'topic', '', one => anchor(link('topics', one.topic), one.topic)],
       ['Records / s', 'rate', 'number wide', one => rate(one.rate)],
-      ['Lag', 'lag', 'number', one => one.reads && lagOf([one])],
-    ], rows),
+      ['Lag', 'lag', 'number', one => one.reads && [lagOf([one]), one.gone > 0 && ' ', goneBadge(one.gone)]],
+    ], rows, null, ['id']),
     rows.length < edges.length && bar(small(`${rows.length} of ${count(edges.length, 'flow')}`), !query.more && button('Show more', () => setQuery({ more: true }))),
   ];
 }
@@ -82,11 +82,11 @@ function flowTable(edges, query) {
 /** @type {(flows: Flow[]) => Edge[]} */
 function merged(flows) {
   const edges = new Map();
-  for (const { measure, topic, name, value, is_bound: isBound } of flows) {
+  for (const { measure, topic, name, value, is_bound: isBound, gone } of flows) {
     const reads = measure !== 'writes';
     const id = `${topic} ${reads} ${name}`;
     const edge = edges.get(id) ?? { id, topic, name, reads, rate: 0, lag: null };
-    edges.set(id, measure === 'lag' ? { ...edge, lag: value, isBound } : { ...edge, rate: edge.rate + value });
+    edges.set(id, measure === 'lag' ? { ...edge, lag: value, isBound, gone } : { ...edge, rate: edge.rate + value });
   }
   return [...edges.values()].sort((a, b) => a.id < b.id ? -1 : 1);
 }
@@ -143,7 +143,8 @@ function figures(kind, edges) {
   const written = rate(sum(edges, one => !one.reads && one.rate));
   // What a group reads without committing it is not known.
   const committed = rate(sum(edges, one => one.reads && one.rate));
-  return { client: `writes ${written} / s`, topic: `in ${written} / s · committed ${committed} / s`, group: `commits ${committed} / s · lag ${lagOf(edges)}` }[kind];
+  const lag = [`lag ${lagOf(edges)}`, goneText(sum(edges, one => one.gone))].filter(Boolean).join(', ');
+  return { client: `writes ${written} / s`, topic: `in ${written} / s · committed ${committed} / s`, group: `commits ${committed} / s · ${lag}` }[kind];
 }
 
 // It has as many of `edges` as fit the window. The figures of a box are from `all`, so they do not depend on what is drawn.
@@ -179,7 +180,7 @@ function diagram(edges, all, selection) {
     const transform = `translate(${x(column)} ${y(column, name) - BOX.height / 2})`;
     // A box that is alone in its column is told apart from those that are not drawn.
     const others = columns[column].length > 1 ? columns[column].map(one => one.name) : [...totals[column].keys()].slice(0, MAX_ROWS);
-    return element('svg:a', { href, class: kind, 'aria-current': isSelected && 'true', transform },
+    return element('svg:a', { href, class: kind, 'data-row': `${kind}:${name}`, 'aria-current': isSelected && 'true', transform },
       element('title', {}, name),
       element('rect', { width: BOX.width, height: BOX.height, rx: 6, 'stroke-width': isSelected && 3 }),
       element('text', { x: BOX.padding, y: 18 }, fitted(name || 'no client id', NAME_FONT, others)),

@@ -1,7 +1,7 @@
 // The list of groups, the page of one, and the reset of its offsets.
 import { link } from './address.js';
-import { get, getHistory, getOnce, post, topicNames } from './api.js';
-import { charts, hints, lagSum } from './charts.js';
+import { get, getHistory, getOnce, post, session, topicNames } from './api.js';
+import { charts, goneBadge, hints, lagSum } from './charts.js';
 import { action, dialog } from './dialogs.js';
 import { anchor, badge, element, empty, facts, heading, input, select, small, suggestions, tabs } from './elements.js';
 import { list, table } from './tables.js';
@@ -17,10 +17,6 @@ const stateOf = ({ state }) => badge(state, { Stable: 'good', Empty: '' }[state]
 function lagText({ lag, unknown, uncommitted, beyond, topics }) {
   return topics === 0 ? 'unknown' : lagSum(lag, unknown + beyond, uncommitted);
 }
-
-// A lag also counts records that were deleted before the group came to them.
-/** @type {(gone: number) => Content} */
-const goneBadge = gone => gone > 0 && badge(`${number(gone)} deleted unread`, 'warning');
 
 /** @type {(lag: Lag) => Content} */
 const lagBadges = ({ unknown, beyond, uncommitted, gone }) => [
@@ -54,7 +50,8 @@ export const groupColumns = [
 /** @type {Page} */
 export async function groups() {
   const [history, rows] = await Promise.all([getHistory(), list('groups', groupColumns,
-    empty('No groups yet.', ['A group appears when a consumer joins it: ', element('code', {}, 'ottla consume greetings --group readers')]))]);
+    empty('No groups yet.', session.overview.authorizer && 'Only the groups that you may describe are listed.',
+      ['A group appears when a consumer joins it: ', element('code', {}, 'ottla consume greetings --group readers')]))]);
   return [heading('Groups'), hints(history && { hints: history.hints.filter(one => one.group) }), ...rows];
 }
 
@@ -108,7 +105,8 @@ function offsetTable(name, { type, members, partitions }, obstacle) {
     ['Lag', 'lag', 'number', partitionLag],
     obstacle ? ['Consumer', 'reader', 'wide'] : ['', null, 'actions wide', one => action('Reset', () => reset(name, partitions, one))],
   ], partitions.map(one => ({ ...one, reader: one.readers > 1 ? count(one.readers, 'member') : clients.get(one.member) })),
-  empty('No offsets yet.', 'The group has no commit and no assigned partition, so its topics are not known.', !obstacle && 'A reset sets where it begins in a topic.'));
+  empty('No offsets yet.', 'The group has no commit and no assigned partition, so its topics are not known.', !obstacle && 'A reset sets where it begins in a topic.'),
+  ['topic', 'index']);
 }
 
 /** @type {(group: Group) => Content} */
@@ -120,12 +118,13 @@ const memberTable = ({ type, epochs, members }) => table('members', [
   [type === 'Streams' ? 'Tasks' : 'Partitions', 'partitions', '', one => [
     one.assignment.map(line => element('div', {}, line)), one.target && small(`changing to ${one.target.join('; ') || 'none'}`),
   ]],
-], members, empty('No members.', 'No consumer of this group is running.'));
+], members, empty('No members.', 'No consumer of this group is running.'), ['id']);
 
 /** @type {(history: Minutes) => Content} */
 const rebalances = history => table('rebalances', [[`Time in ${ZONE}`, 'at', 'line', one => time(one.at)], ['Event', 'text', 'long']],
   history?.notices.map(([at, text]) => ({ at, text })).sort((a, b) => b.at - a.at) ?? [],
-  history ? empty('No recent rebalances.', 'A broker remembers them until it is restarted.') : empty('This requires the Describe permission on the cluster.'));
+  history ? empty('No recent rebalances.', 'A broker remembers them until it is restarted.') : empty('This requires the Describe permission on the cluster.'),
+  ['at', 'text']);
 
 /** @type {(name: string) => void} */
 const deleteGroup = name => dialog(`Delete ${name}`, {

@@ -90,7 +90,10 @@ function sampleButton(topic, ownSubject) {
 // The Protobuf messages of a topic's newest records. A user who may only write learns none.
 /** @type {(topic: string) => Promise<Values>} */
 async function newestMessages(topic) {
-  const page = await getOnce('records', { topic, from: 'newest' }).catch(() => ({ records: /** @type {TopicRecord[]} */ ([]) }));
+  const page = await getOnce('records', { topic, from: 'newest' }).catch(error => {
+    if (error.status !== 403) throw error;
+    return { records: /** @type {TopicRecord[]} */ ([]) };
+  });
   const [keys, values] = /** @type {const} */ (['key', 'value']).map(part =>
     [...new Set(page.records.map(one => one[part]?.schema).filter(one => one?.json && one.message).map(one => one.message))]);
   return { 'key-message': keys[0], message: values[0], mixed: [keys, values].filter(all => all.length > 1).flat().join(', ') };
@@ -101,14 +104,14 @@ async function newestMessages(topic) {
 export async function ownSubjects(name) {
   /** @type {string} */
   let failure;
+  /** @type {(error: Error) => undefined} */
+  const note = error => {
+    failure = error.message;
+  };
   /** @type {(part: string) => Promise<string>} */
-  const format = part => session.overview.schemas && getOnce('subject', { name: `${name}-${part}` }).then(found => found.shown.schemaType, ifMissing)
-    .catch(error => {
-      failure = error.message;
-      return '';
-    });
+  const format = part => session.overview.schemas && getOnce('subject', { name: `${name}-${part}` }).then(found => found.shown.schemaType, ifMissing).catch(note);
   const [key, value] = await Promise.all([format('key'), format('value')]);
-  const messages = [key, value].includes('PROTOBUF') && await newestMessages(name);
+  const messages = [key, value].includes('PROTOBUF') && await newestMessages(name).catch(note);
   return { 'own-key': key && `${name}-key`, 'own-value': value && `${name}-value`, ...messages, failure };
 }
 

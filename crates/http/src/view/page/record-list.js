@@ -1,6 +1,6 @@
 // A list of records, which loads its pages, follows its topic, and draws its rows.
 import { encoded, link } from './address.js';
-import { explain, get, getOnce, isTemporary } from './api.js';
+import { explain, get, getOnce, isTemporary, session } from './api.js';
 import { action, announce, opener } from './dialogs.js';
 import { anchor, badge, bar, button, element, problem, quiet, small, update } from './elements.js';
 import { copyText, isCut, line, shown, textOf, whole } from './fields.js';
@@ -29,7 +29,8 @@ export class RecordList {
   searched = 0;
   undecoded = '';
   outage = false; // a failure of the registry may have hidden matches
-  isDecoding = false;
+  isRepairing = false;
+  isWritable = session.overview?.writable; // when the rows were drawn
   /** @type {string} */
   failure;
   // The fields of the filter that no record has had, each with the reason if it is likely mistyped.
@@ -99,18 +100,35 @@ export class RecordList {
     if (this.isInterrupted) this.read();
     else if (deleted.length > 0) this.report();
     if (!this.isLive) this.catchUp();
-    this.decodeAgain();
+    if (this.isWritable !== session.overview?.writable) {
+      this.isWritable = session.overview?.writable;
+      this.rows.filter(row => row.isOpen).forEach(row => this.draw(row));
+      this.report();
+    }
+    this.repair();
   }
 
-  // The rows are repaired in place, so that nothing moves. The first that fails again ends the attempt.
-  async decodeAgain() {
-    if (this.isDecoding) return;
-    this.isDecoding = true;
-    for (const row of this.rows.filter(one => awaitsRegistry(one.record))) {
-      if (awaitsRegistry(await this.complete(row).catch(() => row.record))) break;
-      this.draw(row);
+  // Asks again for what waits for the registry, or for the end of a transaction. The rows change in place, so that nothing moves.
+  async repair() {
+    if (this.isRepairing) return;
+    this.isRepairing = true;
+    await this.reload(this.rows, awaitsRegistry);
+    for (const rows of Map.groupBy(this.rows, row => row.record.partition).values()) {
+      await this.reload(rows.toSorted((a, b) => a.record.offset - b.record.offset), awaitsTransaction);
     }
-    this.isDecoding = false;
+    this.isRepairing = false;
+  }
+
+  // The first row that still waits ends the attempt.
+  /** @type {(rows: RecordRow[], waits: (record: TopicRecord) => boolean) => Promise<void>} */
+  async reload(rows, waits) {
+    for (const row of rows.filter(one => waits(one.record))) {
+      const before = row.record;
+      await this.load(row).catch(() => {});
+      const stillWaits = waits(row.record);
+      if (!stillWaits || row.record.transaction !== before.transaction) this.draw(row);
+      if (stillWaits) break;
+    }
   }
 
   // A short list is read again when its topic changes. In a long one, rows would move away under the pointer, so it says what it lacks.
@@ -190,7 +208,9 @@ export class RecordList {
     const { more, left = 0, offline = [], condition, mismatch } = this.page ?? {};
     const isBusy = !this.reading.signal.aborted;
     const { isFiltered } = this;
-    const found = this.rows.length ? count(this.rows.length, 'record') : isBusy || more ? 'Nothing found yet' : isFiltered ? 'No record matches' : 'No records';
+    const found = this.rows.length ? count(this.rows.length, 'record') : isBusy || more ? 'Nothing found yet' : offline.length ? 'Nothing found'
+      : isFiltered ? 'No record matches' : 'No records';
+    const canProduce = this.isWritable && !this.state.internal && !offline.length;
     const searched = isFiltered ? `, searched ${number(this.searched)}${left ? ` of ${number(this.searched + left)}` : ''}` : '';
     const typo = this.unseen?.find(it => it.typo)?.typo;
     const onclick = () => {
@@ -202,7 +222,7 @@ export class RecordList {
       (isBusy || more || this.isLive) && button(this.isLive ? isBusy ? 'Pause' : 'Resume' : isBusy ? 'Stop' : 'Load more', onclick),
       isBusy && isFiltered && left > 0 && element('progress', { value: this.searched, max: this.searched + left, 'aria-label': 'Searched' }),
       this.page && quiet(this.isLive && isBusy && !this.rows.length ? 'Waiting for new records.' : `${found}${searched}.`,
-        this.query.sort && more && ' Only the loaded records are sorted.', !this.rows.length && !isFiltered && !isBusy && this.asked.from === 'newest' && ' Click “Produce” to write one.'),
+        this.query.sort && more && ' Only the loaded records are sorted.', !this.rows.length && !isFiltered && !isBusy && this.asked.from === 'newest' && canProduce && ' Click “Produce” to write one.'),
       !isBusy && this.searched > 0 && !this.outage && (typo ? problem(typo)
         : this.unseen.length > 0 ? quiet(`None of these records has a field named “${[...new Set(this.unseen.map(it => it.path))].join('” or “')}”.`)
         : condition && quiet('The filter was read as ', element('code', {}, condition), '.', !this.rows.length && ' It compares whole values, and case counts; “Search” finds parts.')),
@@ -258,11 +278,18 @@ export class RecordList {
     this.report();
   }
 
+  /** @type {(row: RecordRow) => Promise<void>} */
+  async load(row) {
+    const { partition, offset } = row.record;
+    row.record = await getOnce('record', { ...this.form, partition, offset });
+    row.isWhole = true;
+  }
+
   // Loads what the list has left out of a record. A registry that has failed may be back.
   /** @type {(row: RecordRow) => Promise<TopicRecord>} */
   async complete(row) {
-    const { partition, offset, error, key, value } = row.record;
-    if (!error && (!row.isWhole && isCut(row.record) || key?.schema?.error || value?.schema?.error)) row.record = await getOnce('record', { ...this.form, partition, offset });
+    const { error, key, value } = row.record;
+    if (!error && (!row.isWhole && isCut(row.record) || key?.schema?.error || value?.schema?.error)) await this.load(row);
     row.isWhole = true;
     return row.record;
   }
@@ -318,6 +345,9 @@ export class RecordList {
 
 /** @type {(record: TopicRecord) => boolean} */
 const awaitsRegistry = ({ key, value }) => Boolean(key?.schema?.outage || value?.schema?.outage);
+
+/** @type {(record: TopicRecord) => boolean} */
+const awaitsTransaction = ({ transaction }) => ['open', 'unknown'].includes(transaction);
 
 /** @type {(schema: FieldSchema) => Content} */
 const schemaNote = ({ id, file, format, version }) => [format && ` · ${formatName(format)}`, file ? ` · ${id}` : ` · schema ${id}`, version && [' · ', versionLink(...version)]];

@@ -35,7 +35,7 @@ export async function subjects() {
 
 /** @type {Page} */
 export async function subject([name, tab], query) {
-  const { versions, compatibility, shown } = await get('subject', { name, version: query.version });
+  const { versions, compatibility, compatibility_problem: failure, shown } = await get('subject', { name, version: query.version });
   const others = versions.filter(one => one !== shown.version);
   const base = others.find(one => String(one) === query.base) ?? others.findLast(one => one < shown.version) ?? others[0];
   const compares = tab === 'differences' && base !== undefined;
@@ -49,7 +49,8 @@ export async function subject([name, tab], query) {
       opener('Check compatibility', () => edit('Check', name, shown)),
       action('Delete', () => remove(name, versions, shown.version), { kind: 'danger' }),
     ] }),
-    facts(['Format', formatName(shown.schemaType)], ['Versions', versions.length], ['Compatibility', compatibility], ['Schema id', shown.id], ['GUID', shown.guid]),
+    facts(['Format', formatName(shown.schemaType)], ['Versions', versions.length], ['Compatibility', compatibility ?? 'unknown'], ['Schema id', shown.id], ['GUID', shown.guid]),
+    failure && problem(`The compatibility level cannot be read: ${failure}.`),
     others.length > 0 && tabs('Subject', [['Schema'], ['Compare versions', 'differences']]
       .map(([title, ...path]) => [`${link('schemas', name, ...path)}?version=${shown.version}`, title, compares === path.length > 0])),
     bar(choose('version', 'Version', versions, shown.version), compares && choose('base', 'Compared with', others, base)),

@@ -61,6 +61,7 @@ async function acls({ user }) {
     removal('delete-acl'),
   ], empty(user ? `No ACL applies to ${user}.` : 'No ACLs.'), {
     more: { user },
+    key: ['principal', 'host', 'permission', 'operation', 'resource', 'pattern', 'name'],
     controls: user && [quiet(`Only the ACLs that apply to the user ${user}.`), button('Show all', () => setQuery({ user: '', skip: '' }))],
   });
 }
@@ -82,7 +83,8 @@ const users = async () => [...await list('users', [
   ['Mechanism', 'mechanism', '', one => [one.mechanism, !session.overview.scramMechanisms.includes(one.mechanism) && small('not enabled')]],
   ['Iterations', 'iterations', 'number wide'],
   removal('delete-user'),
-], empty('No users.', !session.overview.scramMechanisms.length && NO_SCRAM)), small('The cluster stores only SCRAM users. Those of PLAIN, OAuth and certificates are not listed.')];
+], empty('No users.', !session.overview.scramMechanisms.length && NO_SCRAM), { key: ['name', 'mechanism'] }),
+small('The cluster stores only SCRAM users. Those of PLAIN, OAuth and certificates are not listed.')];
 
 /** @type {(enabled: string[]) => (string | string[])[]} */
 const mechanismOptions = enabled => enabled.length > 1 ? [['', enabled.join(' and ')], ...enabled] : enabled;
@@ -115,7 +117,8 @@ async function quotas() {
     ['Quota', 'key'],
     ['Limit', 'value', 'number', quotaLimit],
     removal('set-quota', one => ({ ...one, value: null })),
-  ], empty('No quotas.')), small(`A limit holds on each broker. ${DEFAULT_ENTITY} stands for each user, client or address without its own.`)];
+  ], empty('No quotas.'), { key: ['user', 'client', 'ip', 'key'] }),
+  small(`A limit holds on each broker. ${DEFAULT_ENTITY} stands for each user, client or address without its own.`)];
 }
 
 const setQuota = () => planDialog('Set a quota', 'set-quota', {

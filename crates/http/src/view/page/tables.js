@@ -32,20 +32,22 @@ export function sorted(rows, order, valueOf = fieldOf) {
   return keyed.sort((a, b) => sign * compare(a.key, b.key)).map(one => one.row);
 }
 
-/** @type {<Row>(all: Column<Row>[], rows: Row[], name: string, usual?: string) => HTMLElement} */
-function draw(all, rows, name, usual) {
+// The fields in `key` tell a row from all others. By default, that of the first column does.
+/** @type {<Row>(all: Column<Row>[], rows: Row[], options: { name: string, usual?: string, key?: string[] }) => HTMLElement} */
+function draw(all, rows, { name, usual, key = [all[0][1]] }) {
   const columns = all.filter(Boolean);
   /** @type {(row: typeof rows[0], column: typeof all[0]) => HTMLElement} */
   const cell = (row, [, field, kind, content]) => element('td', { class: kind },
     element('div', {}, content ? content(row) : kind?.includes('number') ? number(fieldOf(row, field)) : fieldOf(row, field)));
   return element('div', { class: 'card' }, element('table', {}, headings(columns, name, usual),
-    element('tbody', { class: 'rows' }, rows.map(row => element('tr', {}, columns.map(column => cell(row, column)))))));
+    element('tbody', {}, rows.map(row => element('tr', { 'data-row': JSON.stringify(key.map(field => fieldOf(row, field))) },
+      columns.map(column => cell(row, column)))))));
 }
 
 // A table with all its rows.
-/** @type {<Row>(name: string, columns: Column<NoInfer<Row>>[], rows: Row[], ifEmpty?: Content) => Content} */
-export function table(name, columns, rows, ifEmpty) {
-  return rows.length ? draw(columns, sorted(rows, place().query[`sort-${name}`]), `sort-${name}`) : ifEmpty;
+/** @type {<Row>(name: string, columns: Column<NoInfer<Row>>[], rows: Row[], ifEmpty?: Content, key?: string[]) => Content} */
+export function table(name, columns, rows, ifEmpty, key) {
+  return rows.length ? draw(columns, sorted(rows, place().query[`sort-${name}`]), { name: `sort-${name}`, key }) : ifEmpty;
 }
 
 // On a phone, each row of this table takes several lines, so that its words stay whole.
@@ -62,8 +64,8 @@ export const search = (label, value) => element('input', {
 export const isFound = (text, filter = '') => text.toLowerCase().includes(filter.trim().toLowerCase());
 
 // A list that the broker filters, sorts and cuts into pages. It is in the order of its first column unless told otherwise.
-/** @type {<Row = Values>(name: string, columns: Column<Row>[], ifEmpty: Content, options?: { more?: Query, controls?: Content }) => Promise<Content[]>} */
-export async function list(name, columns, ifEmpty, { more, controls } = {}) {
+/** @type {<Row = Values>(name: string, columns: Column<Row>[], ifEmpty: Content, options?: { more?: Query, controls?: Content, key?: string[] }) => Promise<Content[]>} */
+export async function list(name, columns, ifEmpty, { more, controls, key } = {}) {
   const { filter, skip = 0, sort = columns[0][1] } = place().query;
   const field = sort.replace(/^-/, '');
   const asked = { filter, skip, sort: field === columns[0][1] ? null : field, reverse: field !== sort, ...more };
@@ -80,6 +82,6 @@ export async function list(name, columns, ifEmpty, { more, controls } = {}) {
     bar(search(`Search ${name}`, filter), controls, rows.length > 0 && rows.length < total && element('div', { class: 'bar last' },
       quiet(`${number(first + 1)} to ${number(first + rows.length)} of ${number(total)}`),
       step('Previous', Math.max(0, first - (name === 'groups' ? 50 : 100)), first > 0), step('Next', first + rows.length, first + rows.length < total))),
-    rows.length ? draw(columns, rows, 'sort', columns[0][1]) : nothing,
+    rows.length ? draw(columns, rows, { name: 'sort', usual: columns[0][1], key }) : nothing,
   ];
 }

@@ -28,7 +28,8 @@ export async function topics(_, { internal }) {
     ['Replicas', 'replicas', 'number wide'],
     ['Offsets', 'records', 'number', one => partialSum(one.records, one.unknownRecords)],
     ['Size', 'size', 'number', one => partialSum(one.size, one.unknownSizes, size)],
-  ]), empty('No topics yet.', ['Create one here, or write a first record: ', element('code', {}, 'echo hello | ottla produce greetings')], create()), {
+  ]), empty('No topics yet.', session.overview.authorizer && 'Only the topics that you may describe are listed.',
+    ['Create one here, or write a first record: ', element('code', {}, 'echo hello | ottla produce greetings')], create()), {
     more: { internal, 'hide-schemas': !internal },
     controls: element('label', { class: 'check' }, element('input', {
       type: 'checkbox', checked: Boolean(internal), onchange: event => setQuery({ internal: event.target.checked ? 'true' : '', skip: '' }),
@@ -60,7 +61,7 @@ const createTopic = () => planDialog('Create a topic', 'create-topic', {
 
 /** @type {Page} */
 export async function topic([name, tab, partition, offset], query) {
-  const [{ id, partitions, settings, internal }, history, readers] = await Promise.all([
+  const [{ id, partition_count: total, partitions, settings, internal }, history, readers] = await Promise.all([
     get('topic', { name }), getHistory({ topic: name }), tab === 'consumers' && get('consumers', { name }),
   ]);
   /** @type {Record<string, () => Content[]>} */
@@ -76,7 +77,7 @@ export async function topic([name, tab, partition, offset], query) {
   };
   if (!Object.hasOwn(pages, tab)) throw new Error('There is no such page.');
   const obstacle = internal && 'Internal topics cannot be changed.';
-  const [cleanup, retention] = ['cleanup.policy', 'retention.ms'].map(key => settings.find(one => one.name === key)?.value);
+  const [cleanup, millis, bytes] = ['cleanup.policy', 'retention.ms', 'retention.bytes'].map(key => settings.find(one => one.name === key)?.value);
   const offline = partitions.filter(one => one.leader === null).length;
   return [
     heading([name, health({ offline, underReplicated: partitions.filter(one => one.isr.length < one.replicas.length).length })], {
@@ -84,21 +85,28 @@ export async function topic([name, tab, partition, offset], query) {
       actions: [
         action('Produce', () => produce(name, partitions), { kind: 'primary', obstacle }),
         action('Upload', () => upload(name), { obstacle }),
-        action('Add partitions', () => addPartitions(name, partitions.length), { obstacle }),
+        action('Add partitions', () => addPartitions(name, total), { obstacle }),
         action('Empty', () => emptyTopic(name), { kind: 'danger', obstacle: obstacle || obstacleToEmptying(partitions) }),
         action('Delete', () => deleteTopic(name), { kind: 'danger', obstacle }),
       ],
     }),
-    facts(['Offsets', partialSum(recordsIn(partitions), sum(partitions, one => !hasOffsets(one)))],
-      ['Size', session.overview?.counters && partialSum(sum(partitions, one => one.size), sum(partitions, one => one.size == null), size)],
-      ['Partitions', number(partitions.length)], ['Replicas', partitions[0].replicas.length], ['Cleanup', cleanup],
-      ['Retention', cleanup?.includes('delete') ? readable('retention.ms', retention) : null]),
+    facts(['Offsets', partialSum(recordsIn(partitions), total - sum(partitions, hasOffsets))],
+      ['Size', session.overview?.counters && partialSum(sum(partitions, one => one.size), total - sum(partitions, one => one.size != null), size)],
+      ['Partitions', number(total)], ['Replicas', partitions[0].replicas.length], ['Cleanup', cleanup],
+      ['Retention', cleanup?.includes('delete') ? retention(millis, bytes) : null]),
     charts(history, 'recordsIn', 'bytesIn', 'bytesOut'),
     hints(history),
     tabs('Topic', [['Records'], ['Partitions', 'partitions'], ['Consumers', 'consumers'], ['Settings', 'settings']]
       .map(([title, ...path]) => [tabLink('topics', name, ...path), title, tab === path[0]])),
     ...pages[tab](),
   ];
+}
+
+// Whichever limit is reached first deletes records.
+/** @type {(millis: string, bytes: string) => string} */
+function retention(millis, bytes) {
+  const [age, room] = [readable('retention.ms', millis) ?? `${millis} ms`, readable('retention.bytes', bytes) ?? `${bytes} bytes`];
+  return [age !== 'unlimited' && age, room !== 'unlimited' && `${room} per partition`].filter(Boolean).join(' or ') || 'unlimited';
 }
 
 /** @type {(partition: Partition) => boolean} */

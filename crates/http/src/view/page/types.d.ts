@@ -22,12 +22,12 @@ interface Error { status?: number }
 
 type Overview = {
   clusterId: string; version: string; nodeId: number; state: string; controllerId: number; topics: number; partitions: number; offline: number;
-  underReplicated: number; counters: { connections: number }; user: string; writable: boolean; faults: boolean; schemas: boolean; authorizer: boolean;
+  underReplicated: number; hasOfflineGroups: boolean; counters: { connections: number }; user: string; writable: boolean; faults: boolean; schemas: boolean; authorizer: boolean;
   schemasTopic: string; scramMechanisms: string[]; brokers: { id: number; listeners: string[]; rack: string; fenced: boolean; leads: number }[];
 };
-type Flow = { measure: string; topic: string; name: string; value: number; is_bound: boolean };
-type Edge = { id: string; topic: string; name: string; reads: boolean; rate: number; lag: number; isBound?: boolean };
-type Hint = { text: string; topic: string; group: string; time_ms: number; count: number; is_refusal: boolean; is_past: boolean };
+type Flow = { measure: string; topic: string; name: string; value: number; is_bound: boolean; gone: number };
+type Edge = { id: string; topic: string; name: string; reads: boolean; rate: number; lag: number; isBound?: boolean; gone?: number };
+type Hint = { kind: string; client_id: string; text: string; topic: string; group: string; time_ms: number; count: number; is_refusal: boolean; is_past: boolean };
 type Minutes = {
   series: Record<string, number[]>; step: number; missing: number[]; flows: Flow[]; omitted_flows: number; notices: [number, string][]; hints: Hint[];
   is_lag_bound: boolean;
@@ -67,7 +67,7 @@ type Responses = {
   overview: Overview;
   history: Minutes;
   topics: { topics: TopicRow[] };
-  topic: { id: string; partitions: Partition[]; settings: Setting[]; internal: boolean };
+  topic: { id: string; partition_count: number; partitions: Partition[]; settings: Setting[]; internal: boolean };
   consumers: { groups: GroupRow[]; unsearched: number };
   group: Group;
   'reset-offsets': { partitions: { topic: string; index: number; old: number; new: number }[]; notes: string[] };
@@ -77,7 +77,7 @@ type Responses = {
   export: Step & { text: string };
   sample: { sample: string };
   'schema-types': { types: string[] };
-  subject: { versions: number[]; compatibility: string; shown: Version };
+  subject: { versions: number[]; compatibility: string; compatibility_problem: string; shown: Version };
   broker: { settings: Setting[]; directories: { path: string; failed: boolean; replicas: number; size: number; free: number }[] };
   faults: {
     cluster: boolean; matching: number; kept: Record<string, number>;

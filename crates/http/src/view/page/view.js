@@ -45,20 +45,28 @@ function showTrouble() {
   byId('trouble').hidden = !text;
 }
 
+/** @type {(state: string, load?: string) => void} */
+function showState(state, load) {
+  const { user, nodeId } = session.overview ?? {};
+  byId('state').textContent = visible([user, nodeId != null && `Broker ${nodeId}, ${state}`, load].filter(Boolean).join('\n'));
+}
+
 async function watch() {
   try {
     const overview = session.overview = await get('overview', {}, AbortSignal.timeout(10000));
-    const { counters, nodeId, user, state, brokers: all, offline, underReplicated } = overview;
-    byId('state').textContent = visible([user, `Broker ${nodeId}, ${state.toLowerCase().replaceAll('_', ' ')}`, counters && count(counters.connections, 'connection')].filter(Boolean).join('\n'));
+    const { counters, state, brokers: all, offline, underReplicated } = overview;
+    showState(state.toLowerCase().replaceAll('_', ' '), counters && count(counters.connections, 'connection'));
     document.querySelectorAll('.faults').forEach(one => one.toggleAttribute('hidden', !overview.faults));
     byId('read-only').hidden = overview.writable;
     trouble.cluster = [
       overview.controllerId === null && 'No active controller: this page may be out of date.',
       ...all.filter(one => one.fenced).map(one => `Broker ${one.id} is fenced and does not serve clients.`),
       offline > 0 && `${count(offline, 'partition has', 'partitions have')} no leader.`,
+      overview.hasOfflineGroups && 'Groups whose coordinator is offline are not listed.',
       underReplicated > 0 && `${count(underReplicated, 'partition is', 'partitions are')} under-replicated.`,
     ];
   } catch (error) {
+    showState('state unknown');
     trouble.cluster = [error.status !== 401 && explainRefusal(error)];
   }
   showTrouble();
