@@ -44,7 +44,11 @@ fn a_usage_error_starts_no_service_and_keeps_nothing() {
         (36, "--send {id}", "cannot be used with"),
         (36, "--only call-fails", "needs --via or --stub"),
         (36, "--via NO_SUCH_VARIABLE", "pass --via NO_SUCH_VARIABLE=VALUE"),
-        (36, "--via DB=postgres://app:secret@/shop", "app:[hidden]@/shop: expected one host"),
+        (
+            36,
+            "--via DB=postgres://app:se/cret@db/shop",
+            "error: --via DB: expected a port after the host",
+        ),
         (36, "--stub API --stub API", "API twice"),
         (36, "--seed missing", "missing"),
         (36, "--override log.dirs=data", "log.dirs"),
@@ -72,6 +76,18 @@ fn a_service_that_does_nothing_does_not_pass() {
         assert!(report["reason"].as_str().unwrap().contains(reason), "{report}");
         assert_eq!(report["last_lines"][0] == "farewell", !options.ends_with("false"), "{report}");
         assert_eq!(kept_runs(&directory), 1);
+    }
+}
+
+#[test]
+fn the_password_of_a_proxy_is_in_no_output_and_no_log() {
+    let via = "--via DB=postgres://app:s3%40cret@127.0.0.1:1/shop";
+    let (directory, mut command) = crash_test(36, via, "echo Refused s3@cret; exit 7");
+    let done = finish(&mut command, "");
+    let mut entries = fs::read_dir(&directory).unwrap().map(|it| it.unwrap().path());
+    let log = entries.find(|it| it.is_dir()).unwrap().join("first-run-without-faults/service.log");
+    for text in [done.out, fs::read_to_string(log).unwrap()] {
+        assert!(text.contains("Refused [hidden]") && !text.contains("cret"), "{text}");
     }
 }
 

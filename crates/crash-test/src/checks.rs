@@ -1,9 +1,11 @@
 //! Judges what the runs without faults have shown of a service's settings. `[P]`
 
+use ottla_operations::change::counted;
+
 use crate::faults::{Check, Fault};
 use crate::judge::{Difference, Expectation, listed};
 use crate::profile::Profile;
-use crate::report::{Finding, Outcome, counted};
+use crate::report::{Finding, Outcome};
 
 /// Returns the finding of a check. `expectation` is missing if the runs without faults have failed.
 pub fn judge(
@@ -38,7 +40,7 @@ pub fn judge(
         }),
         Check::Order => match expectation.map(Expectation::disorder) {
             Some(Some(out_of_order)) => out_of_order.first().cloned().map(|(source, item)| {
-                let keys = counted(out_of_order.len(), "key");
+                let keys = counted(out_of_order.len() as u64, "key");
                 let evidence = format!("The two runs without faults wrote the results of {keys} in different orders.");
                 let difference = Difference { out_of_order, ..Difference::default() };
                 let mut finding = Finding { difference, ..finding(Outcome::OutOfOrder, String::new(), evidence) };

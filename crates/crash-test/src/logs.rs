@@ -1,7 +1,6 @@
 //! Chooses the lines of a service's output that may explain a failure. `[P]`
 
 use crate::judge::item::shortened;
-use crate::secrets::hidden;
 
 /// This begins the lines that a crash test adds to the output.
 pub const NOTE_PREFIX: &str = "ottla: ";
@@ -26,7 +25,7 @@ pub fn last_lines(output: &str) -> Vec<String> {
     };
     let news = Vec::from_iter((0..lines.len()).filter(is_news));
     let last = |count: usize| &news[news.len().saturating_sub(count)..];
-    let shown = |index: &usize| shortened(&hidden(&lines[*index].replace('\t', "    ")));
+    let shown = |index: &usize| shortened(&lines[*index].replace('\t', "    "));
     let exception = first_exception(&lines);
     if exception.first().zip(last(LAST_LINES).first()).is_none_or(|(it, first)| it >= first) {
         return last(LAST_LINES).iter().map(shown).collect();

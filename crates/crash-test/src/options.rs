@@ -139,7 +139,7 @@ impl Options {
         if let Some(tool) = program.filter(|it| self.kill.is_none() && CONTAINER_TOOLS.contains(it))
         {
             return Err(Error::Usage(format!(
-                "a signal to {tool} does not kill its containers. Name a command that does, such as --kill 'docker compose kill billing'"
+                "a signal to {tool} does not kill its containers. Name a command that does, such as --kill 'docker rm -f billing'"
             )));
         }
         if self.instances == Some(2) && self.kill.is_some() {
@@ -250,10 +250,13 @@ pub fn repeating(arguments: &[String], fault: &str) -> String {
             _ => words.push(word),
         }
     }
+    let takes_secret =
+        |it: &str| it.starts_with("--") && !it.contains('=') && secrets::is_secret(it);
     let shown = |(index, word): (usize, &&str)| match word.split_once(':') {
         Some((user, _)) if words[index.saturating_sub(1)] == "--sasl-ssl" => {
             quoted(&format!("{user}:[hidden]"))
         }
+        _ if takes_secret(words[index.saturating_sub(1)]) => quoted("[hidden]"),
         _ => quoted(&secrets::hidden(word)),
     };
     Vec::from_iter(words.iter().enumerate().map(shown)).join(" ")
@@ -274,10 +277,10 @@ mod tests {
 
     #[test]
     fn the_repeated_command_has_one_fault_and_keeps_the_rest() {
-        let given = "--skip|stopped|--input|a=b c.jsonl|--json|--only=expelled|--results|cat 'x'|--|app|--json|--only|$HOME";
+        let given = "--skip|stopped|--input|a=b c.jsonl|--json|--only=expelled|--results|cat 'x'|--|app|--db-password|a b|--json|--only|$HOME";
         assert_eq!(
             repeating(&Vec::from_iter(given.split('|').map(str::to_owned)), "tombstone"),
-            r"ottla crash-test --only tombstone --input 'a=b c.jsonl' --results 'cat '\''x'\''' -- app --json --only '$HOME'"
+            r"ottla crash-test --only tombstone --input 'a=b c.jsonl' --results 'cat '\''x'\''' -- app --db-password '[hidden]' --json --only '$HOME'"
         );
     }
 }

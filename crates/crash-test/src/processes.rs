@@ -13,6 +13,7 @@ use ottla_system::sys::clock::{Clock, SystemClock};
 use ottla_system::sys::os::{ChildSignal, children};
 
 use crate::keeper::Processes;
+use crate::secrets::hidden;
 use crate::{Error, Options, logs};
 
 /// A shell command is killed after this time.
@@ -319,6 +320,21 @@ impl Launcher {
             status: None,
         })
     }
+}
+
+/// Takes the passwords out of the logs of all runs in a directory. The service has written them directly.
+pub fn hide_in_logs(directory: &Path) -> io::Result<()> {
+    for run in std::fs::read_dir(directory)? {
+        let run = run?.path();
+        for log in ["service.log", "service-2.log"].map(|it| run.join(it)) {
+            if log.exists() {
+                let bytes = std::fs::read(&log)?;
+                let text = String::from_utf8_lossy(&bytes);
+                std::fs::write(log, String::from_iter(text.split_inclusive('\n').map(hidden)))?;
+            }
+        }
+    }
+    Ok(())
 }
 
 fn last_lines(mut file: &File) -> io::Result<Vec<String>> {

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use ottla_types::{SortedMap, SortedSet};
 
-use crate::steps::{Idle, Step};
+use crate::faults::Strike;
+use crate::steps::{Idle, Step, has_worker};
 
 /// A service may be silent for this long in its first run. Kafka Streams commits every 30 seconds.
 pub const LONGEST_SILENCE: Duration = Duration::from_secs(40);
@@ -58,6 +59,8 @@ pub struct Profile {
     pub excess_steps: usize,
     /// What it sends through them while it is idle.
     pub idle: Idle,
+    /// The names of the calls among them that would otherwise be results.
+    pub idle_calls: SortedSet<String>,
     /// True for the second attempt at a fault that found no write after the first wave.
     pub skips_warm_up: bool,
     /// The longest time from its start until it has fetched.
@@ -81,11 +84,14 @@ impl Profile {
     /// Returns how long the results must be still after a fault before one is called lost.
     pub fn settle_after_fault(&self) -> Duration {
         match self.chosen_settle {
-            None if self.is_producer || self.idle.has_poller() && !self.written.is_empty() => {
-                self.settle().max(LEASE_SETTLE)
-            }
+            None if self.is_producer || self.idle.has_poller() => self.settle().max(LEASE_SETTLE),
             _ => self.settle(),
         }
+    }
+
+    /// Returns true if a duplicate can follow a strike so late that only a wait for it shows it.
+    pub fn may_repeat_late(&self, strike: Strike) -> bool {
+        !matches!(strike, Strike::Hold | Strike::Refuse) && has_worker(&self.steps, &self.idle)
     }
 
     /// Returns how long the service may make no progress before it counts as stuck.

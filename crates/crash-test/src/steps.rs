@@ -15,6 +15,8 @@ use crate::judge::item::shortened;
 
 /// Faults strike at this many steps, which are the most frequent ones.
 pub const MAX_STEPS: usize = 20;
+/// A segment of a path is an id if rare calls have this many values in it.
+const MANY_VALUES: usize = 5;
 const EXCHANGE: &str = "exchange";
 
 /// A statement is an SQL statement, an HTTP request, or an exchange of another protocol.
@@ -44,6 +46,17 @@ impl Statement {
         Self::new(EXCHANGE, &EXCHANGE, false)
     }
 
+    /// Returns a call with `{id}` in place of each segment of its path in turn.
+    fn generalized(&self) -> impl Iterator<Item = Self> {
+        let segments = Vec::from_iter(self.name.split('/').filter(|_| self.is_call));
+        (1..segments.len()).map(move |index| {
+            let mut segments = segments.clone();
+            segments[index] = "{id}";
+            let name = segments.join("/");
+            Self { key: hash_of(&|hasher| (&name, index).hash(hasher)), name, ..self.clone() }
+        })
+    }
+
     /// Returns its name for a reader who does not know which dependency it has gone to.
     pub fn title(&self, dependency: &str) -> String {
         if self.name == EXCHANGE { format!("{dependency} {EXCHANGE}") } else { self.name.clone() }
@@ -70,7 +83,12 @@ pub struct Idle(SortedSet<(usize, u64, Option<u64>)>);
 impl Idle {
     /// Adds the statements of a time in which the service had nothing to do.
     pub fn add<'s>(&mut self, seen: impl Iterator<Item = &'s Seen>) {
-        self.0.extend(seen.map(|it| (it.dependency, it.statement.key, it.statement.variant)));
+        seen.for_each(|it| self.insert(it.dependency, &it.statement));
+    }
+
+    /// Adds a statement that the service sends without input.
+    pub fn insert(&mut self, dependency: usize, statement: &Statement) {
+        self.0.insert((dependency, statement.key, statement.variant));
     }
 
     /// Returns true if the idle service sends this statement too.
@@ -105,21 +123,40 @@ impl Step {
     }
 }
 
+/// Returns the statements that the input causes. Calls that differ in a name, as `POST /shops/acme/orders` does
+/// from its like, become one.
+fn work(run: &[Seen], units: usize, idle: &Idle) -> Vec<Seen> {
+    let mut work =
+        Vec::from_iter(run.iter().filter(|it| !idle.has(it.dependency, &it.statement)).cloned());
+    let mut counts = SortedMap::<u64, usize>::new();
+    work.iter().for_each(|it| *counts.entry(it.statement.key).or_default() += 1);
+    let is_rare = |it: &Seen| 2 * counts[&it.statement.key] < units;
+    let mut values = SortedMap::<u64, SortedSet<u64>>::new();
+    for Seen { statement, .. } in work.iter().filter(|it| is_rare(it)) {
+        for general in statement.generalized() {
+            values.entry(general.key).or_default().insert(statement.key);
+        }
+    }
+    for seen in work.iter_mut().filter(|it| is_rare(it)) {
+        let general = seen.statement.generalized().find(|it| values[&it.key].len() >= MANY_VALUES);
+        seen.statement = general.unwrap_or_else(|| seen.statement.clone());
+    }
+    work
+}
+
 /// Returns the steps in their order, and the number of those beyond the limit. The runs have the statements since the
 /// input began. The second has got `units` records or requests one at a time.
 pub fn learn(
-    [first, second]: [&[Seen]; 2],
+    runs: [&[Seen]; 2],
     units: usize,
     idle: &Idle,
     dependencies: &[String],
 ) -> (Vec<Step>, usize) {
     let identity = |it: &Seen| (it.dependency, it.statement.key);
-    let is_work = |it: &&Seen| !idle.has(it.dependency, &it.statement);
-    let known = SortedSet::from_iter(first.iter().filter(is_work).map(identity));
+    let [first, second] = runs.map(|it| work(it, units, idle));
+    let known = SortedSet::from_iter(first.iter().map(identity));
     let mut places = SortedMap::<(usize, u64), Vec<usize>>::new();
-    for (place, seen) in
-        second.iter().enumerate().filter(|it| is_work(&it.1) && known.contains(&identity(it.1)))
-    {
+    for (place, seen) in second.iter().enumerate().filter(|it| known.contains(&identity(it.1))) {
         places.entry(identity(seen)).or_default().push(place);
     }
     // A single read is one that fills a cache, or a rare health check.
@@ -157,6 +194,16 @@ pub fn learn(
     (chosen.into_iter().map(step).collect(), excess)
 }
 
+/// Returns true if a poller finds the work, and its steps go beyond its own table. When the lease of a job expires, it
+/// can then repeat a call or a row long after all results were there.
+pub fn has_worker(steps: &[Step], idle: &Idle) -> bool {
+    let is_poll = |step: &Step| idle.0.iter().any(|it| (it.0, it.1) == (step.dependency, step.key));
+    let later =
+        steps.iter().skip_while(|it| !is_poll(it)).filter(|it| !it.name.starts_with("COMMIT"));
+    let objects = later.map(|it| it.name.split(" #").next().and_then(|it| it.rsplit(' ').next()));
+    SortedSet::from_iter(objects).len() > 1
+}
+
 /// A trap waits for one step.
 #[derive(Clone, Debug)]
 pub struct Trap {
@@ -182,7 +229,9 @@ impl Trap {
         has_ended: bool,
         idle: &Idle,
     ) -> Option<Strike> {
-        let is_step = (dependency, statement.key) == (self.step.dependency, self.step.key)
+        let is_step = dependency == self.step.dependency
+            && (statement.key == self.step.key
+                || statement.generalized().any(|it| it.key == self.step.key))
             && !idle.has(dependency, statement);
         if self.has_fired || !is_step || has_ended != self.strike.is_after() {
             return None;
@@ -233,6 +282,24 @@ mod tests {
             };
             assert_eq!(seen(unit).iter().position(fires), Some(place));
         }
+    }
+
+    #[test]
+    fn calls_that_differ_in_a_name_are_one_step() {
+        let calls = |words: &str| {
+            let mut calls = seen(words);
+            calls.iter_mut().for_each(|it| it.statement.is_call = true);
+            calls
+        };
+        let run = calls(&String::from_iter(('a'..='f').map(|it| format!("/shops/{it}/pay /log "))));
+        let (steps, _) = learn([&run, &run], 6, &Idle::default(), &["API".to_owned()]);
+        assert_eq!(Vec::from_iter(steps.iter().map(|it| &*it.name)), ["/shops/{id}/pay", "/log"]);
+        let other = &calls("/shops/z/pay")[0].statement;
+        assert!(
+            Trap::new(Strike::CutAfter, &steps[0])
+                .check(0, other, true, &Idle::default())
+                .is_some()
+        );
     }
 
     #[test]

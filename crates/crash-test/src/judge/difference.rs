@@ -33,17 +33,31 @@ pub struct Difference {
     pub parked: usize,
     /// The requests of a producer that lack results.
     pub incomplete: Vec<Incomplete>,
+    /// A sentence about each total of a producer that does not fit its requests.
+    pub wrong_totals: Vec<String>,
+    /// True if a total may be wrong, but may also be the id of the latest request.
+    pub has_unclear_total: bool,
 }
 
 impl Difference {
     /// Returns true if every expected result is there, so that waiting longer cannot help.
     pub fn is_complete(&self) -> bool {
-        self.missing.is_empty() && self.parked == 0
+        self.missing.is_empty() && self.parked == 0 && self.wrong_totals.is_empty()
+    }
+
+    /// Returns the number of results that fail a run.
+    pub(super) fn failures(&self) -> usize {
+        self.missing.len() + self.unexpected.len() + self.forbidden_duplicates.len()
     }
 
     /// Returns true if all forbidden duplicates are calls to a stub.
     pub fn has_only_repeated_calls(&self) -> bool {
         self.forbidden_duplicates.iter().all(|it| matches!(it.0, Source::Calls { .. }))
+    }
+
+    /// Returns true if a call has been repeated, and passes because it has no idempotency key.
+    pub fn has_allowed_repeated_call(&self) -> bool {
+        self.allowed_duplicates.iter().any(|it| matches!(it.0, Source::Calls { .. }))
     }
 
     /// Adds the difference of another run. A result that both have counts once.
@@ -84,6 +98,41 @@ pub fn looks_like_dead_letters(topic: &str) -> bool {
 }
 
 impl Expectation {
+    /// Returns true if only a fault leads to results there. A call is no dead letter, because it has an effect.
+    pub(super) fn is_for_dead_letters(&self, source: &Source) -> bool {
+        !self.knows(source) && !matches!(source, Source::Calls { .. })
+    }
+
+    /// Puts the calls that have lost or gained an idempotency key with the other calls to their stub.
+    pub(super) fn with_calls_together(&self, results: &Results) -> Results {
+        let mut together = Results::new();
+        for (source, items) in results {
+            let other = match source {
+                Source::Calls { stub, has_keys } if !self.knows(source) => {
+                    Some(Source::Calls { stub: stub.clone(), has_keys: !has_keys })
+                }
+                _ => None,
+            };
+            let source = other.filter(|it| self.knows(it)).unwrap_or_else(|| source.clone());
+            together.entry(source).or_default().extend(items.iter().cloned());
+        }
+        together
+    }
+
+    /// Returns the dead letters among the results of unknown sources, and adds the others to a difference.
+    pub(super) fn take_unknown(&self, results: &Results, difference: &mut Difference) -> Vec<Item> {
+        let mut dead_letters = Vec::new();
+        for (source, items) in results.iter().filter(|it| !self.knows(it.0)) {
+            match self.is_for_dead_letters(source) {
+                true => dead_letters.extend(items.iter().cloned()),
+                false => difference
+                    .unexpected
+                    .extend(items.iter().map(|it| (source.clone(), it.clone()))),
+            }
+        }
+        dead_letters
+    }
+
     /// Compares the results of a run with the expected ones.
     pub fn compare(&self, results: &Results, rules: Rules) -> Difference {
         let mut difference = Difference::default();
@@ -93,8 +142,7 @@ impl Expectation {
             let early = expected.order.violations(expected, found).into_iter();
             difference.out_of_order.extend(early.map(|item| (source.clone(), item.clone())));
         }
-        let others = results.iter().filter(|(source, _)| !self.sources.contains_key(*source));
-        let mut dead_letters = Vec::from_iter(others.flat_map(|(_, items)| items.iter().cloned()));
+        let mut dead_letters = self.take_unknown(results, &mut difference);
         // The input can have records that are parked in every run, so such a topic can be expected too.
         let is_parked = |(source, _): &mut (Source, Item)| match source {
             Source::Topic(topic) => self.sources.len() > 1 && looks_like_dead_letters(topic),
@@ -148,7 +196,7 @@ impl Expectation {
         let words_of_value = |it: &Item| Item { key: None, value: it.value.clone() }.words();
         let input =
             Vec::from_iter(self.input.iter().map(words_of_value).filter(|it| !it.is_empty()));
-        let letters = Vec::from_iter(dead_letters.iter().map(Item::words_with_base64));
+        let letters = Vec::from_iter(dead_letters.iter().map(Item::words_with_bytes));
         // A record that passes through retry topics is still one record.
         let mut seen = SortedSet::new();
         let originals = letters.iter().map(|letter| {

@@ -8,8 +8,12 @@ use ottla_formats::escape::visible;
 use ottla_types::{SortedMap, SortedSet};
 use serde_json::Value;
 
+use crate::secrets::{hidden, hide_fields};
+
 /// A message shows at most this many characters of a key or a value.
 const SHOWN_CHARS: usize = 200;
+/// This stands for a column that differs between runs.
+const ANY: &str = "*";
 
 /// An item is a record or a line of `--results`, as text. A part with a schema is JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,39 +56,70 @@ impl Item {
     pub fn fields(&self) -> Fields {
         let mut fields = Fields::new();
         if let Some(key) = &self.key {
+            let (key, query) = split_query(key);
             add_text("key", key, &mut fields);
+            for (name, value) in query
+                .split('&')
+                .filter(|it| !it.is_empty())
+                .map(|it| it.split_once('=').unwrap_or((it, "")))
+            {
+                let known = fields.entry(format!("key.{name}"));
+                known.and_modify(|it| it.extend([",", value])).or_insert_with(|| value.to_owned());
+            }
         }
         if let Some(value) = &self.value {
-            let columns = columns(value);
-            if columns.len() < 2 || structure(value).is_some() {
-                add_text("value", value, &mut fields);
-            } else {
-                for (index, column) in columns.into_iter().enumerate() {
-                    add_text(&format!("value#{:03}", index + 1), column, &mut fields);
-                }
+            for (path, text) in parts(value) {
+                add_text(&path, text, &mut fields);
             }
         }
         fields
     }
 
-    /// Returns the item without these fields of a JSON value, and without its key if that is one of them. The paths are sorted.
+    /// Returns the item without these fields, and with `*` in these columns. The paths are sorted.
     pub fn without(&self, paths: &[String]) -> Self {
-        let key = self.key.clone().filter(|_| !paths.iter().any(|it| it == "key"));
-        let Some(mut json) =
-            self.value.as_deref().filter(|_| !paths.is_empty()).and_then(structure)
-        else {
-            return Self { key, value: self.value.clone() };
-        };
-        remove("value", &mut json, paths);
-        Self { key, value: Some(json.to_string()) }
+        let is_left_out = |path: &str| paths.iter().any(|it| it == path);
+        let key = self.key.as_deref().filter(|_| !is_left_out("key")).map(|key| {
+            let (start, query) = split_query(key);
+            let name = |pair: &str| format!("key.{}", pair.split('=').next().unwrap_or_default());
+            let kept = Vec::from_iter(
+                query.split('&').filter(|it| !it.is_empty() && !is_left_out(&name(it))),
+            );
+            let separator = if kept.is_empty() { "" } else { "?" };
+            format!("{}{separator}{}", text_without("key", start, paths), kept.join("&"))
+        });
+        let value = self.value.as_deref().map(|value| {
+            let (mut shown, mut at) = (String::new(), 0);
+            for (path, text) in parts(value) {
+                let start = text.as_ptr().addr() - value.as_ptr().addr();
+                shown.extend([&value[at..start], &text_without(&path, text, paths)]);
+                at = start + text.len();
+            }
+            shown + &value[at..]
+        });
+        Self { key, value }
     }
 
-    /// Returns the [`Self::words`], and those of fields in base64, which is how Go and Jackson write bytes.
-    pub fn words_with_base64(&self) -> SortedSet<String> {
-        let decoded = self
-            .fields()
-            .into_values()
-            .filter_map(|it| String::from_utf8(STANDARD.decode(it).ok()?).ok());
+    /// Returns the item without its passwords and tokens.
+    pub fn hidden(&self) -> Self {
+        let shown = |text: &String| {
+            let json = structure(text).and_then(|mut it| hide_fields(&mut it).then_some(it));
+            hidden(&json.map_or_else(|| text.clone(), |it| it.to_string()))
+        };
+        Self { key: self.key.as_ref().map(shown), value: self.value.as_ref().map(shown) }
+    }
+
+    /// Returns the [`Self::words`], and those of fields with bytes. Go and Jackson write them in base64, and databases
+    /// in hexadecimal.
+    pub fn words_with_bytes(&self) -> SortedSet<String> {
+        let bytes = |text: String| match text.strip_prefix("\\x").or(text.strip_prefix("0x")) {
+            Some(digits) => (0..digits.len())
+                .step_by(2)
+                .map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok())
+                .collect(),
+            None => STANDARD.decode(&text).ok(),
+        };
+        let decoded =
+            self.fields().into_values().filter_map(|it| String::from_utf8(bytes(it)?).ok());
         let mut words = self.words();
         words.extend(decoded.flat_map(|text| Self { key: None, value: Some(text) }.words()));
         words
@@ -100,15 +135,17 @@ impl Item {
 
 impl fmt::Display for Item {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(key) = &self.key {
+        let Self { key, value } = self.hidden();
+        if let Some(key) = &key {
             write!(f, "key \"{}\", ", shortened(key))?;
         }
-        f.write_str(&self.value.as_deref().map_or_else(|| "no value".to_owned(), shortened))
+        f.write_str(&value.as_deref().map_or_else(|| "no value".to_owned(), shortened))
     }
 }
 
-/// Returns the start of a user's text, without control characters.
+/// Returns the start of a user's text, without passwords and control characters.
 pub fn shortened(text: &str) -> String {
+    let text = &hidden(text);
     match text.char_indices().nth(SHOWN_CHARS) {
         Some((end, _)) => format!("{}...", visible(&text[..end])),
         None => visible(text),
@@ -143,6 +180,23 @@ fn structure(text: &str) -> Option<Value> {
     text.trim_start().starts_with(['{', '[']).then(|| serde_json::from_str(text).ok())?
 }
 
+/// Takes the query off the key of a call, which is its method and its target.
+pub fn split_query(key: &str) -> (&str, &str) {
+    let is_call = |start: &str| {
+        start.split_once(" /").is_some_and(|it| it.0.chars().all(|it| it.is_ascii_uppercase()))
+    };
+    key.split_once('?').filter(|it| is_call(it.0)).unwrap_or((key, ""))
+}
+
+/// Returns the columns of a value, or else the whole value, each with its path.
+fn parts(value: &str) -> Vec<(String, &str)> {
+    let columns = columns(value);
+    if columns.len() < 2 || structure(value).is_some() {
+        return vec![("value".to_owned(), value)];
+    }
+    (1..).zip(columns).map(|(number, it)| (format!("value#{number:03}"), it)).collect()
+}
+
 fn columns(text: &str) -> Vec<&str> {
     let is_csv = text.contains(',') && !text.contains(", ");
     match ['\t', '|'].into_iter().find(|it| text.contains(*it)).or_else(|| is_csv.then_some(',')) {
@@ -169,6 +223,17 @@ fn rounded(text: &str) -> String {
     }
 }
 
+fn text_without(path: &str, text: &str, paths: &[String]) -> String {
+    match structure(text) {
+        Some(mut json) if paths.iter().any(|it| it.starts_with(path)) => {
+            remove(path, &mut json, paths);
+            json.to_string()
+        }
+        None if paths.iter().any(|it| it == path) => ANY.to_owned(),
+        _ => text.to_owned(),
+    }
+}
+
 fn remove(path: &str, json: &mut Value, paths: &[String]) {
     match json {
         Value::Object(members) => members.retain(|name, member| {
@@ -181,6 +246,8 @@ fn remove(path: &str, json: &mut Value, paths: &[String]) {
                 remove(&format!("{path}[{index}]"), element, paths);
             }
         }
+        Value::String(text) => *text = text_without(path, text, paths),
+        other if paths.iter().any(|it| it == path) => *other = ANY.into(),
         _ => {}
     }
 }

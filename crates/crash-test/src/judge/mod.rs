@@ -2,7 +2,7 @@
 //!
 //! `item.rs` splits a result into fields, `stable_fields.rs` chooses the fields that are compared, this file
 //! turns two runs into an [`Expectation`], `difference.rs` compares, and `order.rs` looks at the order of each key.
-//! `requests.rs` applies all that to each request of a producer.
+//! `requests.rs` applies all that to each request of a producer, and `unowned.rs` judges its other results.
 
 mod difference;
 pub mod item;
@@ -11,6 +11,7 @@ mod requests;
 mod stable_fields;
 #[cfg(test)]
 mod tests;
+mod unowned;
 
 use std::fmt;
 use std::hash::Hash as _;
@@ -22,7 +23,7 @@ pub use self::difference::{Difference, Rules, looks_like_dead_letters};
 use self::item::{Fields, Item, name_of};
 use self::order::Order;
 use self::requests::Model;
-pub use self::requests::{BLOCK, Incomplete, Request};
+pub use self::requests::{BLOCK, Incomplete, Request, Sample};
 pub use self::stable_fields::hash_of;
 use self::stable_fields::{Selection, is_serial, last_name};
 
@@ -282,7 +283,7 @@ impl Expected {
                     "Check that --before-each resets everything, and that the query's result depends only on the input."
                 }
                 Source::Calls { .. } => {
-                    "The calls must depend only on the input. If the service keeps state, delete that with --before-each."
+                    "The calls must depend only on the input, and not on batches. For a service that batches its calls, use --via and --results. If the service keeps state, delete that with --before-each."
                 }
                 Source::Topic(_) => {
                     "If the topic does not depend only on the input, leave it out with --ignore-topic. If the service keeps state on disk, delete that with --before-each."

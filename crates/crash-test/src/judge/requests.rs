@@ -6,6 +6,7 @@
 use ottla_types::{Sort as _, SortedMap, SortedSet};
 
 use super::item::{Fields, Item};
+use super::unowned::{Change, Unowned};
 use super::{Context, Difference, Expectation, Expected, Mode, Results, Rules, Source};
 
 /// A crash test takes its numbers from one block of this size. They have nine digits, so no other value looks like one.
@@ -13,6 +14,8 @@ pub const BLOCK: u32 = 100_000;
 
 /// A value of this length is not the same in two results by chance.
 const LONG_ID: usize = 16;
+/// A run is compared under at most this many sets of links.
+const MAX_READINGS: usize = 10;
 
 /// A request is one run of `--send` that has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +27,15 @@ pub struct Request {
 }
 
 /// A sample has the results of a run, and the requests that have led to them.
-pub type Sample<'s> = (&'s Results, &'s [Request]);
+#[derive(Clone, Debug, Default)]
+pub struct Sample {
+    /// The results.
+    pub results: Results,
+    /// The requests, if the service is a producer.
+    pub requests: Vec<Request>,
+    /// The rows that were there before the service started.
+    pub initial: Results,
+}
 
 /// A link says that a field has the value of a field in another result of the same request.
 #[derive(Clone, Debug)]
@@ -38,9 +49,9 @@ struct Link {
 pub struct Model {
     /// The number of the request whose results the expectation has.
     number: u32,
-    links: Vec<Link>,
-    /// The sources that have results of no request even without faults, such as a header or a total.
-    shared: SortedSet<Source>,
+    /// Each of these sets of links fits the runs without faults. The first is the most likely one.
+    readings: Vec<Vec<Link>>,
+    unowned: Unowned,
 }
 
 /// This is a request that has only some of its results, or none although it has succeeded.
@@ -58,7 +69,7 @@ pub struct Incomplete {
 struct Ledger<'r>(Vec<(&'r Source, &'r Item, Fields, Option<u32>)>);
 
 impl<'r> Ledger<'r> {
-    fn of((results, requests): Sample<'r>, links: &[Link]) -> Self {
+    fn of(results: &'r Results, requests: &[Request], links: &[Link]) -> Self {
         // The request that is still running has the next number.
         let newest = requests.last().map_or(0, |it| it.number + 1);
         let all =
@@ -135,6 +146,29 @@ impl<'r> Ledger<'r> {
         results
     }
 
+    /// Returns the results that belong to no request.
+    fn unowned(&self) -> Vec<(Source, Item)> {
+        self.0.iter().filter(|it| it.3.is_none()).map(|it| (it.0.clone(), it.1.clone())).collect()
+    }
+
+    /// Returns what a run has done to those results.
+    fn change(&self, sample: &Sample, links: &[Link]) -> Change {
+        let has_results = |request: &&Request| {
+            request.has_succeeded || self.0.iter().any(|it| it.3 == Some(request.number))
+        };
+        let requests = Vec::from_iter(sample.requests.iter().filter(has_results));
+        let latest = self
+            .0
+            .iter()
+            .filter(|it| it.3.is_some() && it.3 == requests.last().map(|it| it.number));
+        Change {
+            before: Ledger::of(&sample.initial, &sample.requests, links).unowned(),
+            after: self.unowned(),
+            requests: requests.len(),
+            latest_values: latest.flat_map(|it| it.2.values().cloned()).collect(),
+        }
+    }
+
     /// Returns the first line of a source, if it belongs to no request. It can name the columns.
     fn header(&self, source: &Source) -> Option<Item> {
         let first = self.0.iter().find(|it| it.0 == source)?;
@@ -177,63 +211,115 @@ fn renumbered(item: &Item, from: u32, to: u32) -> Item {
     Item { key: item.key.as_ref().map(replaced), value: item.value.as_ref().map(replaced) }
 }
 
-/// Finds the links that hold in both runs, and follows them.
-fn learn_links(ledgers: &mut [Ledger<'_>; 2], runs: [Sample<'_>; 2]) -> Vec<Link> {
-    let mut links = Vec::new();
+/// Finds the links that hold in both runs, and follows them. Returns these links, and then each set that has an
+/// equally good one in place of one of them.
+fn learn_links(ledgers: &mut [Ledger<'_>; 2], runs: [&Sample; 2]) -> Vec<Vec<Link>> {
+    let (mut links, mut rivals) = (Vec::new(), Vec::new());
     loop {
         let (open, owned) = (ledgers[1].paths(false), ledgers[1].paths(true));
         let pairs = open.iter().flat_map(|from| owned.iter().map(move |to| (from, to)));
-        let holds =
-            |link: &Link| ledgers.iter().zip(runs).all(|(it, run)| it.confirms(link, run.1));
+        let holds = |link: &Link| {
+            ledgers.iter().zip(runs).all(|(it, run)| it.confirms(link, &run.requests))
+        };
         let candidates = pairs.map(|(from, to)| Link { from: from.clone(), to: to.clone() });
         // The serial numbers of two tables are equal until a transaction is rolled back, so a longer id is better.
         let length = |link: &Link| ledgers[1].owners(&link.to).keys().map(String::len).min();
         let is_reference =
             |link: &Link| !link.from.1.ends_with(".id") && !link.from.1.ends_with("#001");
-        let best = candidates
-            .filter(holds)
-            .min_by_key(|it| (std::cmp::Reverse(length(it)), !is_reference(it)));
-        let Some(link) = best else { return links };
-        ledgers.iter_mut().for_each(|it| it.follow(&link));
-        links.push(link);
+        let mut candidates = Vec::from_iter(candidates.filter(holds));
+        candidates.order_by_key(|it| (std::cmp::Reverse(length(it)), !is_reference(it)));
+        let [link, others @ ..] = &candidates[..] else { break };
+        let is_rival = |it: &&Link| it.from.0 == link.from.0 && length(it) == length(link);
+        rivals.extend(others.iter().filter(is_rival).map(|it| (links.len(), it.clone())));
+        ledgers.iter_mut().for_each(|it| it.follow(link));
+        links.push(link.clone());
     }
+    let others = rivals.into_iter().map(|(index, rival)| {
+        let mut links = links.clone();
+        links[index] = rival;
+        links
+    });
+    [links.clone()].into_iter().chain(others).take(MAX_READINGS).collect()
 }
 
 impl Expectation {
     /// Learns what one request produces from two runs without faults, or returns the reason why that is not possible.
-    pub fn learn_requests(runs: [Sample<'_>; 2], context: &Context) -> Result<Self, String> {
-        let mut ledgers = runs.map(|it| Ledger::of(it, &[]));
-        let links = learn_links(&mut ledgers, runs);
+    pub fn learn_requests(runs: [&Sample; 2], context: &Context) -> Result<Self, String> {
+        let mut ledgers = runs.map(|it| Ledger::of(&it.results, &it.requests, &[]));
+        let readings = learn_links(&mut ledgers, runs);
         let successes = |run: usize| {
-            runs[run].1.iter().filter(|it| it.has_succeeded).map(move |it| (run, it.number))
+            runs[run].requests.iter().filter(|it| it.has_succeeded).map(move |it| (run, it.number))
         };
         let requests = Vec::from_iter(successes(0).chain(successes(1)));
         let number = requests.first().ok_or("No request has succeeded.")?.1;
         let each = Vec::from_iter(
             requests.iter().map(|(run, own)| (*own, ledgers[*run].results_of(*own, number))),
         );
-        let mut sources = SortedMap::new();
-        for source in SortedSet::from_iter(runs.iter().flat_map(|it| it.0.keys())) {
-            if *source != Source::Parked {
+        if let Some((request, _)) = each.iter().find(|it| it.1.contains_key(&Source::Parked)) {
+            return Err(format!(
+                "--parked prints a row of request {request} even without a fault, so it would excuse a lost event. It must print only the events that the service has given up on."
+            ));
+        }
+        let changes = [0, 1].map(|run| ledgers[run].change(runs[run], &readings[0]));
+        let (unowned, mut sources) = (Unowned::learn(&changes, context), SortedMap::new());
+        for source in SortedSet::from_iter(runs.iter().flat_map(|it| it.results.keys())) {
+            // No option leaves out calls, so they must not keep the service from being judged.
+            let may_be_unowned =
+                unowned.has_total(source) || matches!(source, Source::Calls { .. });
+            let is_unowned = may_be_unowned && !each.iter().any(|it| it.1.contains_key(source));
+            if *source != Source::Parked && !is_unowned {
                 let expected =
                     Expected::of_requests(source, &each, ledgers[0].header(source), context)?;
                 sources.insert(source.clone(), expected);
             }
         }
-        context.check_ignored(runs.map(|it| it.0))?;
-        let unowned = ledgers.iter().flat_map(|it| &it.0).filter(|it| it.3.is_none());
-        let shared = unowned.map(|it| it.0.clone()).collect();
-        Ok(Self { sources, input: Vec::new(), model: Some(Model { number, links, shared }) })
+        context.check_ignored(runs.map(|it| &it.results))?;
+        if sources.is_empty() {
+            return Err(
+                "No result has the number of its request. Put {id} where the service stores it."
+                    .to_owned(),
+            );
+        }
+        Ok(Self { sources, input: Vec::new(), model: Some(Model { number, readings, unowned }) })
+    }
+
+    /// Returns true if the runs without faults have had results in this source.
+    pub(super) fn knows(&self, source: &Source) -> bool {
+        self.sources.contains_key(source)
+            || self.model.as_ref().is_some_and(|it| it.unowned.has(source))
+    }
+
+    /// Names the results of a producer that are not compared, if there are any.
+    pub fn gap(&self) -> Option<String> {
+        self.model.as_ref()?.unowned.gap()
     }
 
     /// Compares a run with the expectation. A request that has failed may also have no results at all.
-    pub fn compare_run(&self, sample: Sample<'_>, rules: Rules) -> Difference {
-        let Some(model) = &self.model else { return self.compare(sample.0, rules) };
-        let (mut ledger, mut total) = (Ledger::of(sample, &model.links), Difference::default());
-        ledger.follow_dead_letters(&model.links, &|it| !self.sources.contains_key(it));
-        for request in sample.1 {
+    pub fn compare_run(&self, sample: &Sample, rules: Rules) -> Difference {
+        let results = self.with_calls_together(&sample.results);
+        let Some(model) = &self.model else { return self.compare(&results, rules) };
+        // A wrong link leaves results without their requests, and cannot make a missing one appear.
+        let each = model
+            .readings
+            .iter()
+            .map(|it| self.compare_requests(model, it, &results, sample, rules));
+        each.min_by_key(Difference::failures).unwrap_or_default()
+    }
+
+    fn compare_requests(
+        &self,
+        model: &Model,
+        links: &[Link],
+        results: &Results,
+        sample: &Sample,
+        rules: Rules,
+    ) -> Difference {
+        let mut ledger = Ledger::of(results, &sample.requests, links);
+        let mut total = Difference::default();
+        ledger.follow_dead_letters(links, &|it| self.is_for_dead_letters(it));
+        for request in &sample.requests {
             let results = ledger.results_of(request.number, model.number);
-            if request.has_succeeded || results.keys().any(|it| self.sources.contains_key(it)) {
+            if request.has_succeeded || results.keys().any(|it| !self.is_for_dead_letters(it)) {
                 let mut difference = self.compare_request(*request, &results, rules);
                 for (_, item) in difference.lists().into_iter().flatten() {
                     *item = renumbered(item, model.number, request.number);
@@ -241,14 +327,23 @@ impl Expectation {
                 total.append(difference);
             }
         }
-        let is_orphan =
-            |source: &Source| self.sources.contains_key(source) && !model.shared.contains(source);
-        for (source, item, ..) in ledger.0.iter().filter(|it| it.3.is_none() && is_orphan(it.0)) {
-            total.unexpected.push(((*source).clone(), (*item).clone()));
-            if let Some(link) = model.links.iter().find(|it| it.from.0 == **source) {
-                let (has, lacks) = (Some((*source).clone()), link.to.0.clone());
+        let change = ledger.change(sample, links);
+        for result @ (source, item) in change.added() {
+            let mut links = links.iter().filter(|it| it.from.0 == *source);
+            if !model.unowned.is_orphan(result, links.clone().map(|it| it.from.1.clone())) {
+                continue;
+            }
+            if !self.is_for_dead_letters(source) {
+                total.unexpected.push((source.clone(), item.clone()));
+            }
+            if let Some(link) = links.next() {
+                let (has, lacks) = (Some(source.clone()), link.to.0.clone());
                 total.incomplete.insert(0, Incomplete { request: None, has, lacks });
             }
+        }
+        // Any other difference says more, and also changes the totals.
+        if total.failures() == 0 {
+            model.unowned.compare_totals(&change, &mut total);
         }
         total
     }
@@ -264,8 +359,7 @@ impl Expectation {
                 &mut difference,
             );
         }
-        difference.dead_letters =
-            results.keys().filter(|it| !self.sources.contains_key(*it)).map(count).sum();
+        difference.dead_letters = self.take_unknown(results, &mut difference).len();
         if difference.dead_letters > 0 {
             // A dead letter stands for the events. The rows must be there, but can say that the request is parked.
             let has_rows = |source: &Source| count(source) == self.sources[source].items.len();
@@ -350,7 +444,7 @@ mod tests {
     const WHOLE: Fate = (true, true, 1);
 
     /// Returns a run of a service whose events have the request's number, or only the id of its row.
-    fn run(style: u64, first: u32, fates: &[Fate], dice: &Random) -> (Results, Vec<Request>) {
+    fn run(style: u64, first: u32, fates: &[Fate], dice: &Random) -> Sample {
         let (mut results, mut requests) = (Results::new(), Vec::new());
         let mut add = |source, key, value: String| {
             results.entry(source).or_default().push(Item { key, value: Some(value) })
@@ -380,17 +474,151 @@ mod tests {
             }
             requests.push(Request { number, has_succeeded: *has_succeeded });
         }
-        (results, requests)
+        Sample { results, requests, initial: Results::new() }
     }
 
     fn learned(style: u64, dice: &Random) -> Expectation {
         let runs = [FIRST, FIRST + 20]
             .map(|first| run(style, first, &[(false, false, 0), WHOLE, WHOLE, WHOLE], dice));
-        Expectation::learn_requests(
-            runs.each_ref().map(|it| (&it.0, &it.1[..])),
-            &Context::default(),
-        )
-        .unwrap()
+        Expectation::learn_requests(runs.each_ref(), &Context::default()).unwrap()
+    }
+
+    /// Returns a run of whole requests with more rows in a source, which had other rows before.
+    fn with_rows(first: u32, count: usize, source: usize, [before, after]: [&str; 2]) -> Sample {
+        let mut sample = run(0, first, &vec![WHOLE; count], &Random::from_seed(1));
+        sample.initial.insert(Source::Lines(source), Item::of_output(before));
+        sample.results.entry(Source::Lines(source)).or_default().extend(Item::of_output(after));
+        sample
+    }
+
+    #[test]
+    fn a_total_grows_with_each_request_that_has_results() {
+        for source in [0, 1] {
+            let runs = [
+                with_rows(FIRST, 3, source, ["", "sum|750"]),
+                with_rows(FIRST + 20, 4, source, ["sum|750", "sum|1750"]),
+            ];
+            let learned =
+                Expectation::learn_requests(runs.each_ref(), &Context::default()).unwrap();
+            assert_eq!(learned.gap(), None);
+            for (after, outcome) in [
+                ("sum|1350", Outcome::Ok),
+                ("sum|1600", Outcome::Wrong),
+                ("sum|100", Outcome::Wrong),
+                ("", Outcome::Wrong),
+            ] {
+                let mut sample = with_rows(FIRST + 40, 5, source, ["sum|100", after]);
+                sample.requests.push(Request { number: FIRST + 45, has_succeeded: false });
+                assert_eq!(
+                    Outcome::of(&learned.compare_run(&sample, Rules::default())),
+                    outcome,
+                    "{after}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn an_event_of_no_request_does_not_excuse_one_without_its_row() {
+        let dice = Random::from_seed(1);
+        let greeting = |first: u32, fates: &[Fate]| {
+            let mut sample = run(1, first, fates, &dice);
+            let started = Item::of_output(&json!({"started": dice.below(1000)}).to_string());
+            sample.results.get_mut(&Source::Topic("orders".into())).unwrap().extend(started);
+            sample
+        };
+        let runs = [greeting(FIRST, &[WHOLE; 3]), greeting(FIRST + 20, &[WHOLE; 4])];
+        let learned = Expectation::learn_requests(runs.each_ref(), &Context::default()).unwrap();
+        for (fate, outcome) in [(WHOLE, Outcome::Ok), ((false, false, 1), Outcome::Wrong)] {
+            let sample = greeting(FIRST + 40, &[WHOLE, fate]);
+            assert_eq!(Outcome::of(&learned.compare_run(&sample, Rules::default())), outcome);
+        }
+    }
+
+    #[test]
+    fn an_event_with_two_serial_numbers_may_have_the_id_of_its_row_in_either() {
+        let numbered = |first: u32, fates: &[Fate]| {
+            let mut sample = run(4, first, fates, &Random::from_seed(1));
+            let events = sample.results.get_mut(&Source::Topic("orders".into())).unwrap();
+            for (event, serial) in events.iter_mut().zip(1..) {
+                let value = json!({"event": serial, "order": event.key.take()});
+                event.value = Some(value.to_string());
+            }
+            sample
+        };
+        let runs = [numbered(FIRST, &[WHOLE; 3]), numbered(FIRST + 20, &[WHOLE; 4])];
+        let learned = Expectation::learn_requests(runs.each_ref(), &Context::default()).unwrap();
+        for (fate, outcome) in [((false, false, 0), Outcome::Ok), ((false, true, 0), Outcome::Lost)]
+        {
+            let sample = numbered(FIRST + 40, &[WHOLE, fate, WHOLE]);
+            assert_eq!(Outcome::of(&learned.compare_run(&sample, Rules::default())), outcome);
+        }
+    }
+
+    #[test]
+    fn dead_letters_without_a_fault_allow_no_verdict() {
+        let mut sample = run(0, FIRST, &[WHOLE; 3], &Random::from_seed(1));
+        sample.results.insert(Source::Parked, sample.results[&Source::Lines(0)].clone());
+        let reason = Expectation::learn_requests([&sample; 2], &Context::default()).unwrap_err();
+        assert!(reason.starts_with("--parked prints"), "{reason}");
+    }
+
+    #[test]
+    fn the_latest_id_is_no_wrong_total() {
+        let runs = [with_rows(FIRST, 3, 1, ["", "3"]), with_rows(FIRST + 20, 4, 1, ["", "4"])];
+        let learned = Expectation::learn_requests(runs.each_ref(), &Context::default()).unwrap();
+        let mut sample =
+            run(0, FIRST + 40, &[WHOLE, (false, false, 0), WHOLE], &Random::from_seed(1));
+        sample.results.insert(Source::Lines(1), Item::of_output("3"));
+        let difference = learned.compare_run(&sample, Rules::default());
+        assert!(Outcome::of(&difference) == Outcome::Ok && difference.has_unclear_total);
+    }
+
+    #[test]
+    fn other_results_of_no_request_are_named() {
+        for (rows, names) in
+            [(["a|0.7", "a|0.2"], "--results"), (["3|0.7", "4|0.2"], "column2 of --results")]
+        {
+            let runs =
+                [with_rows(FIRST, 3, 0, ["", rows[0]]), with_rows(FIRST + 20, 4, 0, ["", rows[1]])];
+            let learned =
+                Expectation::learn_requests(runs.each_ref(), &Context::default()).unwrap();
+            assert_eq!(learned.gap(), Some(format!("results that belong to no request ({names})")));
+        }
+    }
+
+    #[test]
+    fn a_row_that_only_its_event_ties_to_a_request_needs_it_also_among_older_rows() {
+        let dice = Random::from_seed(1);
+        let after = |earlier: &Sample, first: u32, fates: &[Fate]| {
+            let mut sample = run(1, first, fates, &dice);
+            sample.initial.extend(
+                earlier
+                    .results
+                    .iter()
+                    .filter(|it| it.0.is_lines())
+                    .map(|it| (it.0.clone(), it.1.clone())),
+            );
+            for (source, items) in &mut sample.results {
+                for (item, number) in items.iter_mut().zip(first..) {
+                    let value = item.value.take().unwrap();
+                    item.value = Some(match source.is_lines() {
+                        true => value.replace(&format!("R{number}"), "new"),
+                        false => value.replace('}', &format!(",\"ref\":{number}}}")),
+                    });
+                }
+                items.extend(sample.initial.get(source).into_iter().flatten().cloned());
+            }
+            sample
+        };
+        let first = after(&Sample::default(), FIRST, &[WHOLE; 3]);
+        let second = after(&first, FIRST + 20, &[WHOLE; 4]);
+        let learned = Expectation::learn_requests([&first, &second], &Context::default()).unwrap();
+        assert_eq!(learned.gap(), None);
+        for (fate, outcome) in [(WHOLE, Outcome::Ok), ((false, true, 0), Outcome::Wrong)] {
+            let sample = after(&second, FIRST + 40, &[WHOLE, fate]);
+            assert_eq!(Outcome::of(&learned.compare_run(&sample, Rules::default())), outcome);
+        }
     }
 
     #[test]
@@ -401,9 +629,8 @@ mod tests {
             let mut fates = Vec::from_iter((0..8).map(|_| harmless[dice.below(4) as usize]));
             let odd = (dice.below(2) == 0, dice.below(2) == 0, dice.below(2) as usize);
             fates.insert(dice.below(8) as usize, odd);
-            let (results, requests) = run(style, FIRST + 40, &fates, &dice);
-            let difference =
-                learned(style, &dice).compare_run((&results, &requests), Rules::default());
+            let sample = run(style, FIRST + 40, &fates, &dice);
+            let difference = learned(style, &dice).compare_run(&sample, Rules::default());
             assert_eq!(
                 Outcome::of(&difference) == Outcome::Ok,
                 harmless.contains(&odd),
@@ -426,10 +653,11 @@ mod tests {
             ((true, true, 0), 40, Outcome::Lost),
             ((true, false, 0), 41, Outcome::Lost),
         ] {
-            let (mut results, requests) = run(0, FIRST + 40, &[WHOLE, fate], &dice);
-            results
+            let mut sample = run(0, FIRST + 40, &[WHOLE, fate], &dice);
+            sample
+                .results
                 .insert(Source::Parked, Item::of_output(&format!("7|{}|refused", FIRST + parked)));
-            let difference = learned(0, &dice).compare_run((&results, &requests), Rules::default());
+            let difference = learned(0, &dice).compare_run(&sample, Rules::default());
             assert_eq!(Outcome::of(&difference), outcome);
         }
     }
@@ -437,11 +665,13 @@ mod tests {
     #[test]
     fn a_dead_letter_without_a_number_is_known_by_the_id_of_its_row() {
         let dice = Random::from_seed(1);
-        let (mut results, requests) = run(1, FIRST + 40, &[WHOLE, (true, true, 0)], &dice);
+        let mut sample = run(1, FIRST + 40, &[WHOLE, (true, true, 0)], &dice);
         for (row, outcome) in [(0, Outcome::Lost), (1, Outcome::Ok)] {
-            let id = &results[&Source::Lines(0)][row].fields()["value#001"];
-            results.insert(Source::Parked, Item::of_output(&json!({ "order": id }).to_string()));
-            let difference = learned(1, &dice).compare_run((&results, &requests), Rules::default());
+            let id = &sample.results[&Source::Lines(0)][row].fields()["value#001"];
+            sample
+                .results
+                .insert(Source::Parked, Item::of_output(&json!({ "order": id }).to_string()));
+            let difference = learned(1, &dice).compare_run(&sample, Rules::default());
             assert_eq!(Outcome::of(&difference), outcome);
         }
     }
@@ -449,16 +679,17 @@ mod tests {
     #[test]
     fn the_rows_of_earlier_runs_do_not_count_and_a_second_row_does() {
         let dice = Random::from_seed(1);
-        let (mut results, requests) = run(0, FIRST + 39, &[(true, true, 0), WHOLE], &dice);
-        let outcome = |results: &Results| {
-            Outcome::of(&learned(0, &dice).compare_run((results, &requests[1..]), Rules::default()))
-        };
-        assert_eq!(outcome(&results), Outcome::Ok);
-        results
+        let mut sample = run(0, FIRST + 39, &[(true, true, 0), WHOLE], &dice);
+        sample.requests.remove(0);
+        let outcome =
+            |sample: &Sample| Outcome::of(&learned(0, &dice).compare_run(sample, Rules::default()));
+        assert_eq!(outcome(&sample), Outcome::Ok);
+        sample
+            .results
             .entry(Source::Lines(0))
             .or_default()
             .extend(Item::of_output(&format!("9|R{}|1", FIRST + 40)));
-        assert_eq!(outcome(&results), Outcome::Duplicated);
+        assert_eq!(outcome(&sample), Outcome::Duplicated);
     }
 
     #[test]

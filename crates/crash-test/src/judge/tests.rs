@@ -385,3 +385,39 @@ fn a_constant_is_left_out_only_if_its_name_says_that_it_counts_attempts() {
         assert_eq!(outcome == Outcome::Ok, is_left_out, "{header}{query}{row}");
     }
 }
+
+#[test]
+fn a_missing_row_has_no_value_of_another_run() {
+    let rows = |run: u64, count: u64| {
+        let row = |id| format!("u{run}x{id} | {} | {}\n", 7 * id, json!({"at": 100 * run + id}));
+        lines(&String::from_iter((1..=count).map(row)))
+    };
+    let expectation = Expectation::learn([&rows(1, 9), &rows(2, 9)], &context(9)).unwrap();
+    let difference = expectation.compare(&rows(3, 8), Rules::default());
+    assert_eq!(difference.missing[0].1.to_string(), "* | 63 | {}");
+}
+
+#[test]
+fn a_call_that_has_lost_its_idempotency_key_is_no_dead_letter() {
+    let source = |stub: &str, has_keys| Source::Calls { stub: stub.to_owned(), has_keys };
+    let calls = |count| Results::from([(source("API", true), (1..=count).map(order).collect())]);
+    let expectation = Expectation::learn([&calls(9), &calls(9)], &context(9)).unwrap();
+    for (count, stub, outcome) in
+        [(9, "API", Outcome::Duplicated), (8, "API", Outcome::Ok), (9, "OTHER", Outcome::Wrong)]
+    {
+        let mut sample = Sample { results: calls(count), ..Sample::default() };
+        sample.results.insert(source(stub, false), vec![order(9)]);
+        let difference = expectation.compare_run(&sample, Rules::default());
+        assert_eq!((Outcome::of(&difference), difference.dead_letters), (outcome, 0));
+    }
+}
+
+#[test]
+fn a_dead_letter_can_have_its_record_in_hexadecimal() {
+    let orders = |count| topic("invoices", (1..=count).map(order).collect());
+    let expectation = Expectation::learn([&orders(9), &orders(9)], &context(9)).unwrap();
+    let digits = String::from_iter(order(9).value.unwrap().bytes().map(|it| format!("{it:02x}")));
+    let mut results = orders(8);
+    results.insert(Source::Parked, Item::of_output(&format!("refused|\\x{digits}")));
+    assert_eq!(Outcome::of(&expectation.compare(&results, Rules::default())), Outcome::Ok);
+}

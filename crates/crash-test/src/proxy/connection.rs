@@ -183,7 +183,7 @@ impl Connection {
         }
         let call = message.call.ok_or(Problem::Malformed)?;
         let (body, is_last) = (if call.is_head { &b""[..] } else { b"{}" }, call.is_last);
-        locked.take_call(self.dependency, call);
+        locked.take_call(self.dependency, statement.clone(), call);
         let strike = locked.pass(self.dependency, statement, true);
         drop(locked);
         if strike.is_none() {

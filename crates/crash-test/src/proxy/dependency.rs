@@ -7,8 +7,7 @@ use ottla_system::sys::os::{self, Route};
 use ottla_system::sys::resolver;
 
 use super::address::Address;
-use crate::secrets::hidden;
-use crate::{Error, Options};
+use crate::{Error, Options, secrets};
 
 /// A dependency is a server that the service reaches through a proxy, or that a stub stands in for.
 #[derive(Clone, Debug)]
@@ -36,7 +35,9 @@ impl Dependency {
     /// Returns the dependencies that the options name.
     pub fn all(options: &Options) -> Result<Vec<Self>, Error> {
         let via = |text: &String| {
-            Self::via(text).map_err(|it| Error::Usage(format!("--via {}: {it}", hidden(text))))
+            // A value that cannot be read can have a password anywhere.
+            let name = text.split(['=', ':']).next().unwrap_or_default();
+            Self::via(text).map_err(|it| Error::Usage(format!("--via {name}: {it}")))
         };
         let mut all = options.via.iter().map(via).collect::<Result<Vec<_>, _>>()?;
         all.extend(options.stub.iter().map(|name| Self { name: name.clone(), server: None }));
@@ -75,7 +76,8 @@ impl Dependency {
             }
         };
         let address = Address::parse(&value)?;
-        let Address { host, port, .. } = &address;
+        let Address { host, port, passwords, .. } = &address;
+        passwords.iter().for_each(|it| secrets::remember(it));
         let sockets = resolver::resolve(host, *port)
             .map_err(|it| format!("{host} cannot be resolved: {it}"))?;
         if name == text && !sockets.iter().all(|it| is_local(it.ip(), route_to)) {

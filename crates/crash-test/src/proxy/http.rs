@@ -1,11 +1,14 @@
 //! Splits what an HTTP/1 client sends into requests, and turns each into a step and a result. `[P]`
 
+use std::hash::Hash as _;
+
 use httparse::Status;
 use percent_encoding::percent_decode;
+use serde_json::Value;
 
 use super::wire::{MAX_BUFFERED_BYTES, Message, Problem};
+use crate::judge::hash_of;
 use crate::judge::item::{Item, text_of};
-use crate::secrets::hidden;
 use crate::steps::Statement;
 
 const MAX_HEADERS: usize = 200;
@@ -96,18 +99,23 @@ fn body_text(body: &[u8], content_type: &[u8]) -> String {
         Ok(fields) if is_form => {
             // Collecting them would compile another copy of the standard library's sort.
             let mut object = serde_json::Map::new();
-            object.extend(fields.into_iter().map(|(name, value)| (name, value.into())));
+            for (name, value) in fields {
+                let earlier = object.get(&name).and_then(Value::as_str).map(|it| format!("{it},"));
+                object.insert(name, (earlier.unwrap_or_default() + &value).into());
+            }
             Some(object.into())
         }
         _ => serde_json::from_slice(body).ok(),
     };
-    match json {
-        Some(mut json) => {
-            crate::secrets::hide_fields(&mut json);
-            json.to_string()
-        }
-        None => hidden(&text_of(body)),
-    }
+    json.map_or_else(|| text_of(body), |it: Value| it.to_string())
+}
+
+/// Returns a number that is equal for calls that differ only in values with digits, such as times, counts and ids.
+fn kind(item: &Item) -> u64 {
+    let mut fields = item.fields();
+    fields.remove("key");
+    fields.values_mut().filter(|it| it.contains(char::is_numeric)).for_each(String::clear);
+    hash_of(&|hasher| fields.iter().for_each(|it| it.hash(hasher)))
 }
 
 impl Http {
@@ -144,12 +152,13 @@ impl Http {
         let (is_write, name) =
             (!METHODS[..READS].contains(&method), format!("{method} {}", pattern(target)));
         let item = is_write.then(|| Item {
-            key: Some(hidden(&format!(
+            key: Some(format!(
                 "{method} {}",
                 percent_decode(target.as_bytes()).decode_utf8_lossy()
-            ))),
+            )),
             value: Some(body_text(&body, header("content-type").unwrap_or_default())),
         });
+        let variant = Some(item.as_ref().map_or(0, kind));
         let call = Call {
             item,
             idempotency_key: header("idempotency-key").map(<[u8]>::to_vec),
@@ -157,7 +166,7 @@ impl Http {
             is_last: has("connection", "close") || request.version == Some(0),
         };
         let statement =
-            Statement { variant: Some(0), is_call: true, ..Statement::new(&name, &name, is_write) };
+            Statement { variant, is_call: true, ..Statement::new(&name, &name, is_write) };
         Ok(Some(Message {
             length: head + length,
             statement: Some(statement),
@@ -223,6 +232,30 @@ mod tests {
                 assert_eq!(call.idempotency_key.is_some(), text.contains("idempotency-key"));
             }
         });
+    }
+
+    #[test]
+    fn calls_with_other_secrets_are_other_results_and_look_the_same() {
+        for (target, body) in [("/a", r#"{"token":"§"}"#), ("/a", "token=§"), ("/a?token=§", "")]
+        {
+            let [right, wrong] = ["right", "wrong"].map(|token| {
+                let [target, body] = [target, body].map(|it| it.replace('§', token));
+                let bytes = format!(
+                    "POST {target} HTTP/1.1\r\nContent-Length: {}\r\n\r\n{body}",
+                    body.len()
+                );
+                Http::default()
+                    .request(bytes.as_bytes())
+                    .unwrap()
+                    .unwrap()
+                    .call
+                    .unwrap()
+                    .item
+                    .unwrap()
+            });
+            assert_ne!(right.fields(), wrong.fields());
+            assert_eq!(right.to_string(), wrong.to_string());
+        }
     }
 
     #[test]

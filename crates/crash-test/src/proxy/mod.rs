@@ -11,6 +11,7 @@ mod postgres;
 mod sql;
 mod wire;
 
+use std::hash::Hash as _;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -26,7 +27,7 @@ use self::http::Call;
 use self::wire::{MAX_BUFFERED_BYTES, Problem};
 use crate::Error;
 use crate::faults::Strike;
-use crate::judge::item::Item;
+use crate::judge::item::{Item, split_query};
 use crate::judge::{Source, hash_of};
 use crate::steps::{Idle, Seen, Statement, Trap};
 
@@ -42,7 +43,19 @@ pub struct Traffic {
     /// The statements that have ended or been struck.
     pub seen: Vec<Seen>,
     /// The results that the stubs have got.
-    pub calls: Vec<(Source, Item)>,
+    pub calls: Vec<StubCall>,
+    /// A call with the idempotency key of an earlier one, but with other content.
+    pub reused_key: Option<Item>,
+}
+
+/// This is a call to a stub that changes something.
+pub struct StubCall {
+    /// The index of the stub.
+    pub dependency: usize,
+    /// The call as a statement.
+    pub statement: Statement,
+    /// The call as a result.
+    pub result: (Source, Item),
 }
 
 /// The threads of all connections share this with the run.
@@ -61,8 +74,8 @@ struct State {
     tls_refusals: SortedSet<usize>,
     /// The dependencies that have got a statement.
     used: SortedSet<usize>,
-    /// The hashes of the idempotency keys that the stubs have got.
-    keys: SortedSet<u64>,
+    /// The hashes of the idempotency keys that the stubs have got, each with the hash of its first call.
+    keys: SortedMap<u64, u64>,
     traffic: Traffic,
     /// The number of statements, and the bytes of the calls.
     size: (usize, usize),
@@ -100,23 +113,28 @@ impl State {
         strike
     }
 
-    /// Notes a call to a stub, unless its idempotency key is known.
-    fn take_call(&mut self, dependency: usize, call: Call) {
+    /// Notes a call to a stub, unless its method and path have had its idempotency key before.
+    fn take_call(&mut self, dependency: usize, statement: Statement, call: Call) {
         let Some(item) = call.item else { return };
-        let key = call
-            .idempotency_key
-            .map(|key| hash_of(&|hasher| std::hash::Hash::hash(&(dependency, &key), hasher)));
+        let endpoint = (dependency, item.key.as_deref().map(|it| split_query(it).0));
+        let key = call.idempotency_key.map(|key| hash_of(&|hasher| (endpoint, &key).hash(hasher)));
+        let content = hash_of(&|hasher| (&item.key, &item.value).hash(hasher));
         self.size.1 += item.key.iter().chain(&item.value).map(String::len).sum::<usize>();
         if self.size.1 > MAX_CALL_BYTES {
             self.obstacle.get_or_insert_with(|| {
                 format!("The stubs have got more than {} MiB in one run.", MAX_CALL_BYTES >> 20)
             });
-        } else if key.is_none_or(|it| self.keys.insert(it)) {
+        } else if let Some(first) = key.and_then(|it| self.keys.get(&it)) {
+            if *first != content {
+                self.traffic.reused_key = Some(item);
+            }
+        } else {
+            self.keys.extend(key.map(|it| (it, content)));
             let source = Source::Calls {
                 stub: self.dependencies[dependency].name.clone(),
                 has_keys: key.is_some(),
             };
-            self.traffic.calls.push((source, item));
+            self.traffic.calls.push(StubCall { dependency, statement, result: (source, item) });
         }
     }
 

@@ -110,6 +110,11 @@ pub fn statement(text: &str) -> Option<Statement> {
     let all = words(text);
     let named = all.iter().filter_map(|it| verb_and_object(it));
     let (verb, object) = named.min_by_key(|it| !WRITES.contains(&it.0))?;
+    let name = format!("{} {object}", verb.to_uppercase());
+    // An ORM has other words for one row than for several, and a fault meets a single record.
+    if verb == "insert" {
+        return Some(Statement::new(&name, &name, true));
+    }
     // The lists after VALUES and IN repeat their words.
     let mut different = Vec::new();
     for word in all.iter().flatten() {
@@ -117,7 +122,6 @@ pub fn statement(text: &str) -> Option<Statement> {
             different.push(word);
         }
     }
-    let name = format!("{} {object}", verb.to_uppercase());
     Some(Statement::new(name.trim_end(), &different, verb != "select"))
 }
 
@@ -152,6 +156,10 @@ mod tests {
             assert_eq!(statement(text).map(|it| it.name).unwrap_or_default(), name, "{text}");
         }
         assert_ne!(statement("UPDATE a SET b = 1"), statement("UPDATE a SET c = 1"));
+        assert_eq!(
+            statement("INSERT INTO a (b) VALUES ($1)"),
+            statement("INSERT INTO a (b) SELECT p0 FROM (VALUES ($1, 0), ($2, 1)) AS rows (p0, n)")
+        );
     }
 
     #[test]
@@ -173,10 +181,10 @@ mod tests {
             let rows = Vec::from_iter(
                 (0..=dice.below(4)).map(|_| format!("({}, {}::jsonb)", literal(), literal())),
             );
-            let text = format!("INSERT INTO t VALUES {} RETURNING id", rows.join(", "));
+            let text = format!("DELETE FROM t WHERE (a, b) IN ({}) RETURNING id", rows.join(", "));
             assert_eq!(
                 statement(&text),
-                statement("INSERT INTO t VALUES (1, ''::jsonb) RETURNING id"),
+                statement("DELETE FROM t WHERE (a, b) IN ((1, ''::jsonb)) RETURNING id"),
                 "{text}"
             );
         });

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::counted;
+use ottla_operations::change::counted;
+
 use crate::faults::Fault;
 use crate::judge::item::Item;
 use crate::judge::{Difference, Incomplete, Source};
@@ -155,13 +156,13 @@ impl Finding {
     pub fn summary(&self) -> String {
         let difference = &self.difference;
         let counts = |counts: &[(usize, &str)]| {
-            Vec::from_iter(counts.iter().filter(|it| it.0 > 0).map(|it| counted(it.0, it.1)))
+            Vec::from_iter(counts.iter().filter(|it| it.0 > 0).map(|it| counted(it.0 as u64, it.1)))
         };
         let results = |items: &[(Source, Item)]| {
             let count = |noun| (items.iter().filter(|it| it.0.noun() == noun).count(), noun);
             counts(&["record", "row", "call"].map(count)).join(" and ")
         };
-        let keys = counted(difference.out_of_order.len(), "key");
+        let keys = counted(difference.out_of_order.len() as u64, "key");
         let mut text = match self.outcome {
             Outcome::Ok => {
                 let mut extras = counts(&[

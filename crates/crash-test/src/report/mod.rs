@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ottla_operations::change::counted;
 use serde_json::{Value, json};
 
 pub use self::finding::{Finding, KeptRun, Outcome};
@@ -21,11 +22,6 @@ const NAME_WIDTH: usize = 28;
 /// With a longer delay, a test spends most of its time waiting for commits.
 const SLOW_COMMITS: Duration = Duration::from_secs(3);
 
-/// Returns a number with its noun, such as `1 record` or `2 records`.
-pub fn counted(count: usize, noun: &str) -> String {
-    ottla_operations::change::counted(count as u64, noun)
-}
-
 /// Returns a line of the table.
 pub fn row(name: &str, result: &str, profile: &Profile) -> String {
     let titles = profile.steps.iter().map(|it| Strike::Hold.title(&it.name).chars().count());
@@ -38,14 +34,19 @@ pub fn introduction(input: &str, expectation: &Expectation, profile: &Profile) -
     let results =
         expectation.sources.iter().map(|(source, expected)| match (source, expected.mode) {
             (Source::Lines(_) | Source::Parked, _) => {
-                format!("{} of {source}", counted(expected.items.len(), "row"))
+                format!("{} of {source}", counted(expected.items.len() as u64, "row"))
             }
             (Source::Calls { .. }, _) => {
-                format!("{} to {source}", counted(expected.items.len(), "call"))
+                format!("{} to {source}", counted(expected.items.len() as u64, "call"))
             }
-            (_, Mode::All) => format!("{} in {source}", counted(expected.items.len(), "record")),
+            (_, Mode::All) => {
+                format!("{} in {source}", counted(expected.items.len() as u64, "record"))
+            }
             (_, Mode::Last) => {
-                format!("the last values of {} in {source}", counted(expected.items.len(), "key"))
+                format!(
+                    "the last values of {} in {source}",
+                    counted(expected.items.len() as u64, "key")
+                )
             }
         });
     let mut text = format!(
@@ -55,8 +56,11 @@ pub fn introduction(input: &str, expectation: &Expectation, profile: &Profile) -
     if !profile.steps.is_empty() {
         let unit = if profile.is_producer { "request" } else { "record" };
         let names = Vec::from_iter(profile.steps.iter().map(|it| &*it.name)).join(", ");
-        let _ =
-            writeln!(text, "Each {unit} takes {}: {names}.", counted(profile.steps.len(), "step"));
+        let _ = writeln!(
+            text,
+            "Each {unit} takes {}: {names}.",
+            counted(profile.steps.len() as u64, "step")
+        );
     }
     let varying = expectation.varying_fields();
     if !varying.is_empty() {
@@ -71,7 +75,7 @@ pub fn introduction(input: &str, expectation: &Expectation, profile: &Profile) -
         let _ = writeln!(
             text,
             "Even without faults, the results of {} come in different orders.",
-            counted(keys.len(), "key")
+            counted(keys.len() as u64, "key")
         );
     }
     if !profile.unrelated.is_empty() {
@@ -173,6 +177,12 @@ impl Report {
         let accepted = ids(accepted);
         let mut gaps = self.gaps.clone();
         gaps.extend(self.findings.iter().flat_map(|it| it.gaps.iter().cloned()));
+        if self.findings.iter().any(|it| it.difference.has_allowed_repeated_call()) {
+            gaps.push(
+                "the calls that were repeated without an idempotency key (--exactly-once)"
+                    .to_owned(),
+            );
+        }
         gaps.extend((!accepted.is_empty()).then(|| format!("accepted failures ({accepted})")));
         gaps
     }
@@ -191,7 +201,7 @@ impl Report {
             let failed = tallies
                 .iter()
                 .filter(|it| it.0 > 0)
-                .map(|it| format!("{} of {}", it.0, counted(it.1, it.2)));
+                .map(|it| format!("{} of {}", it.0, counted(it.1 as u64, it.2)));
             let _ = writeln!(
                 text,
                 "The service failed under {}.",
@@ -201,7 +211,7 @@ impl Report {
             let passed = tallies
                 .iter()
                 .filter(|it| it.1 > 0 || it.2 == "fault")
-                .map(|it| counted(it.1, it.2));
+                .map(|it| counted(it.1 as u64, it.2));
             let _ = writeln!(
                 text,
                 "The service passed under {}.",

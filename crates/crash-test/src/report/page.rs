@@ -77,6 +77,7 @@ fn section(index: usize, finding: &Finding, arguments: &[String], page: &mut Str
     }
     let lines = |items: &[(Source, Item)]| {
         let line = |(source, item): &(Source, Item)| {
+            let item = item.hidden();
             let key = item.key.as_ref().map(|it| format!("key \"{it}\", ")).unwrap_or_default();
             format!("{source}: {key}{}", item.value.as_deref().unwrap_or("no value"))
         };

@@ -12,7 +12,7 @@ use super::supervisor::FIRST;
 use super::{LinesGuard, Run};
 use crate::Error;
 use crate::input::WAVES;
-use crate::judge::{Context, Expectation, Request, Results, Source, looks_like_dead_letters};
+use crate::judge::{Context, Expectation, Results, Sample, Source, looks_like_dead_letters};
 use crate::profile::{LONGEST_SILENCE, Profile};
 use crate::steps::{self, Seen};
 
@@ -31,8 +31,7 @@ const PACED_UNITS: usize = 4;
 
 /// This is what the first run has shown.
 pub struct Baseline {
-    results: Results,
-    requests: Vec<Request>,
+    sample: Sample,
     seen: Vec<Seen>,
 }
 
@@ -48,13 +47,17 @@ impl Run<'_> {
     fn feed_at_once(&mut self, guard: &mut LinesGuard) -> Result<Baseline, Error> {
         self.supervisor.is_faultless = true;
         self.begin(guard, Duration::from_millis(500))?;
+        self.ignore_periodic_calls()?;
         self.seen.clear();
-        let at_start = self.watch.records.clone();
+        let (at_start, early_calls) = (self.watch.records.clone(), self.calls.len());
         match self.profile.is_producer {
             true => self.feed_waves_before(WAVES)?,
             false => self.feed(&self.setting.input.all())?,
         }
         self.await_silence(&|_| false)?;
+        if !self.profile.is_producer {
+            self.ignore_calls_at_start(early_calls);
+        }
         // Each restart would add an event such as "started", which is no duplicate.
         let unrelated =
             self.watch.records.take_where(|topic, items| at_start.get(topic) == Some(items));
@@ -76,16 +79,50 @@ impl Run<'_> {
             guard.remember(&self.lines);
         }
         self.learn();
-        let (results, requests) = (self.results(), self.sender.requests.clone());
+        let sample = self.sample();
         self.check_kill()?;
-        Ok(Baseline { results, requests, seen: std::mem::take(&mut self.seen) })
+        Ok(Baseline { sample, seen: std::mem::take(&mut self.seen) })
+    }
+
+    /// Watches the stubs while there is no input. The results would never settle with calls that go on meanwhile.
+    fn ignore_periodic_calls(&mut self) -> Result<(), Error> {
+        if self.setting.options.stub.is_empty() {
+            return Ok(());
+        }
+        let (settle, before) = (self.profile.settle(), self.calls.len());
+        self.linger(settle, &|_| false)?;
+        // The calls for a producer's first request can come late, but do not go on.
+        let later = self.calls.len();
+        if later > before {
+            self.linger(settle, &|_| false)?;
+            self.ignore_calls(Vec::from_iter(later..self.calls.len()));
+        }
+        Ok(())
+    }
+
+    /// Ignores the first calls, such as a login that each restart would repeat, unless the input causes their like.
+    fn ignore_calls_at_start(&mut self, count: usize) {
+        let is_rare = |index: &usize| {
+            let alike = self.calls.iter().filter(|it| it.statement == self.calls[*index].statement);
+            alike.count() * 4 < self.fed
+        };
+        self.ignore_calls((0..count).filter(is_rare).collect());
+    }
+
+    /// Takes the calls with these indexes, and all of their kind, for no results and no steps.
+    fn ignore_calls(&mut self, indexes: Vec<usize>) {
+        for call in indexes.into_iter().map(|it| &self.calls[it]) {
+            self.profile.idle.insert(call.dependency, &call.statement);
+            self.profile.idle_calls.insert(call.statement.name.clone());
+        }
+        self.calls.retain(|it| !self.profile.idle.has(it.dependency, &it.statement));
     }
 
     /// Feeds the input one record at a time, and returns what both runs have in common.
     pub fn second_baseline(
         &mut self,
         guard: &mut LinesGuard,
-        Baseline { results: first, requests, seen }: &Baseline,
+        Baseline { sample, seen }: &Baseline,
         context: &Context,
     ) -> Result<Expectation, Error> {
         self.supervisor.is_faultless = true;
@@ -111,14 +148,11 @@ impl Run<'_> {
         let counts =
             |results: &Results| Vec::from_iter(results.iter().map(|it| (it.0.clone(), it.1.len())));
         let learn = |run: &Self| match earlier.is_producer {
-            true => Expectation::learn_requests(
-                [(first, requests), (&run.results(), &run.sender.requests)],
-                context,
-            ),
-            false => Expectation::learn([first, &run.results()], context),
+            true => Expectation::learn_requests([sample, &run.sample()], context),
+            false => Expectation::learn([&sample.results, &run.results()], context),
         };
         let is_as_many =
-            |run: &Self| earlier.is_producer || counts(&run.results()) == counts(first);
+            |run: &Self| earlier.is_producer || counts(&run.results()) == counts(&sample.results);
         self.await_silence(&|run| is_as_many(run) && learn(run).is_ok())?;
         self.learn();
         // A fault must not wait for a group that only one start had.
@@ -142,7 +176,8 @@ impl Run<'_> {
     fn feed_singly(&mut self, earlier: &Profile) -> Result<usize, Error> {
         let records = self.setting.input.interleaved();
         let (singles, rest) = records.split_at(records.len().min(SINGLE_RECORDS));
-        let count = if earlier.is_producer { WAVES * REQUESTS_PER_WAVE } else { singles.len() };
+        // One more request than in the first run shows which totals grow with each.
+        let count = if earlier.is_producer { WAVES * REQUESTS_PER_WAVE + 1 } else { singles.len() };
         for index in 0..count {
             if index <= PACED_UNITS && earlier.idle.has_poller() {
                 self.await_quiet()?;

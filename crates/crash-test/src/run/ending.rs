@@ -15,6 +15,8 @@ use crate::steps::Step;
 
 /// Complete results must be still for this long, because a duplicate can follow at once.
 const STILL: Duration = Duration::from_millis(150);
+/// While a lease may still expire, the results are compared this often.
+const LEASE_CHECK: Duration = Duration::from_secs(2);
 /// After a fault, the service gets this long besides its startup to read again, before the last wave comes anyway.
 const RECOVERY: Duration = Duration::from_secs(10);
 
@@ -51,7 +53,19 @@ impl Run<'_> {
         self.await_reading()?;
         // A service that commits these records has passed over any that are missing, and is not just stuck.
         self.feed_waves_before(WAVES)?;
-        let (difference, is_stuck) = self.await_end(expectation, rules, true)?;
+        let has_lease = matches!(action, Action::Sweep(it) if self.struck > 0 && self.profile.may_repeat_late(it));
+        let lease_end = self.now() + self.profile.settle_after_fault();
+        let (difference, is_stuck) = loop {
+            let (difference, is_stuck) = self.await_end(expectation, rules, true)?;
+            if !has_lease
+                || is_stuck
+                || Outcome::of(&difference) != Outcome::Ok
+                || self.now() > lease_end
+            {
+                break (difference, is_stuck);
+            }
+            self.linger(LEASE_CHECK, &|_| false)?;
+        };
         let outcome = match Outcome::of(&difference) {
             _ if is_stuck => Outcome::StuckForGood,
             Outcome::Ok if self.is_zombie_stuck => Outcome::StuckUntilRestarted,
@@ -79,7 +93,10 @@ impl Run<'_> {
             .lasted
             .map(|it| format!("errors for {:.1} s", it.as_secs_f64()))
             .unwrap_or_default();
-        let gaps = std::mem::take(&mut self.gaps);
+        let mut gaps = std::mem::take(&mut self.gaps);
+        if difference.has_unclear_total {
+            gaps.push(format!("a total that equals the latest id ({})", fault.id));
+        }
         let mut finding = Finding {
             outcome,
             difference,
@@ -206,7 +223,7 @@ impl Run<'_> {
             }
             let difference = match compared.take().filter(|it| it.0 == self.times.result) {
                 Some((_, difference)) => difference,
-                None => expectation.compare_run((&self.results(), &self.sender.requests), rules),
+                None => expectation.compare_run(&self.sample(), rules),
             };
             if is_stalled || is_overdue {
                 // A service that skips records it has seen need not commit them.

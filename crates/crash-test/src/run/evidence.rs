@@ -3,13 +3,14 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use ottla_operations::change::counted;
 use ottla_types::{Sort as _, TopicPartition};
 
 use super::Run;
 use super::sweep::OUTAGE;
 use crate::faults::{Action, BadRecord, Effect, Fault, Moment, Strike};
 use crate::judge::{Difference, Expectation, Source, listed};
-use crate::report::{Outcome, counted};
+use crate::report::Outcome;
 use crate::watch::Commits;
 
 const START_AT_EARLIEST: &str = "Set auto.offset.reset=earliest.";
@@ -142,7 +143,7 @@ impl Run<'_> {
     fn about_loss(&self, blow: &Blow, difference: &Difference) -> Vec<String> {
         let mut sentences = Vec::new();
         if difference.dead_letters > 0 && !matches!(blow.action, Action::Insert(_)) {
-            let letters = counted(difference.dead_letters, "dead letter");
+            let letters = counted(difference.dead_letters as u64, "dead letter");
             sentences.push(format!(
                 "The service wrote {letters}, but none has the input record of a missing result."
             ));
@@ -308,7 +309,7 @@ impl Run<'_> {
         let ((api, error), count) = errors.first()?;
         Some(format!(
             "The broker answered {} with {error}.",
-            counted(**count, &format!("{api} request"))
+            counted(**count as u64, &format!("{api} request"))
         ))
     }
 
@@ -331,9 +332,15 @@ impl Run<'_> {
 
 fn fix_for_producer(difference: &Difference, is_unacknowledged: bool) -> &'static str {
     match difference.incomplete.first() {
+        Some(it) if matches!(it.has, Some(Source::Calls { .. })) => {
+            "Store each call in an outbox table, in the same transaction as its row, and let a relay make it. If the call changes nothing, give that API --via instead of --stub."
+        }
         Some(it) if it.has.is_some() => USE_AN_OUTBOX,
         Some(_) if is_unacknowledged => "Set acks=all.",
         Some(_) => ANSWER_LAST,
+        None if !difference.wrong_totals.is_empty() => {
+            "Update a total in the same transaction as the rows that it counts."
+        }
         None => WRITE_ONCE,
     }
 }
@@ -352,7 +359,10 @@ fn examples(outcome: Outcome, difference: &Difference, expectation: &Expectation
     }
     if let Some(found @ (source, item)) = difference.unexpected.first() {
         let mut lines = vec![format!("First wrong {}: {item}", kind(source))];
-        if let Some((expected, fields)) = expectation.counterpart(difference, found) {
+        lines.extend(difference.wrong_totals.iter().cloned());
+        if let Some((expected, fields)) =
+            expectation.counterpart(difference, found).filter(|it| !it.1.is_empty())
+        {
             lines.push(format!("Without faults it is: {expected}"));
             lines.push(format!(
                 "They differ in {}. If that does not matter, use --ignore.",

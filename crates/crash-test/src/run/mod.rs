@@ -19,6 +19,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ottla_client::groups;
+use ottla_operations::change::counted;
 use ottla_system::sys::clock::wall_now;
 use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
@@ -31,11 +32,10 @@ use self::sender::{REQUESTS_PER_WAVE, Sender};
 use self::supervisor::{FIRST, SECOND, Supervisor};
 use crate::control::Control;
 use crate::input::{Input, InputRecord, WAVES};
-use crate::judge::{Results, Source};
+use crate::judge::{Results, Sample, Source};
 use crate::processes::{Launcher, Timer};
 use crate::profile::Profile;
-use crate::proxy::{Dependency, Proxies};
-use crate::report::counted;
+use crate::proxy::{Dependency, Proxies, StubCall};
 use crate::steps::Seen;
 use crate::timeline::{Event, Lane, Timeline};
 use crate::watch::Watch;
@@ -99,8 +99,8 @@ pub struct Run<'s> {
     proxies: Proxies,
     /// The statements of a run without faults, since its input began.
     seen: Vec<Seen>,
-    /// The results that the stubs have got.
-    calls: Results,
+    /// The calls that the stubs have got, apart from those that the idle service makes too.
+    calls: Vec<StubCall>,
     launcher: Launcher,
     watch: Watch,
     lines: Lines,
@@ -295,7 +295,7 @@ impl<'s> Run<'s> {
     }
 
     fn feed(&mut self, records: &[&InputRecord]) -> Result<(), Error> {
-        let text = format!("Fed {}", counted(records.len(), "record"));
+        let text = format!("Fed {}", counted(records.len() as u64, "record"));
         self.watch.timeline.add(Event::at(wall_now().0, Lane::Input, text));
         self.control.produce(records)?;
         self.fed += records.len();
@@ -490,7 +490,17 @@ impl<'s> Run<'s> {
             .records
             .iter()
             .map(|(topic, items)| (Source::Topic(topic.clone()), items.clone()));
-        topics.chain(self.lines.items.clone()).chain(self.calls.clone()).collect()
+        let mut results = Results::from_iter(topics.chain(self.lines.items.clone()));
+        for (source, item) in self.calls.iter().map(|it| it.result.clone()) {
+            results.entry(source).or_default().push(item);
+        }
+        results
+    }
+
+    /// Returns all that the judge needs to know about the run so far.
+    fn sample(&self) -> Sample {
+        let (requests, initial) = (self.sender.requests.clone(), self.lines.initial.clone());
+        Sample { results: self.results(), requests, initial }
     }
 }
 

@@ -175,9 +175,16 @@ impl<'s> Run<'s> {
     /// Takes the statements and calls that the proxies and stubs have seen.
     pub(super) fn read_traffic(&mut self) -> Result<(), Error> {
         let traffic = self.proxies.take_traffic()?;
-        for (source, item) in traffic.calls {
-            self.calls.entry(source).or_default().push(item);
-            self.note_result();
+        if let Some(call) = traffic.reused_key.filter(|_| !self.profile.is_learned) {
+            return Err(Error::Unjudged(format!(
+                "Even without a fault, different calls have the same Idempotency-Key, so an API would carry out only the first. Derive the key from an id that no other call has. One of them is: {call}"
+            )));
+        }
+        for call in traffic.calls {
+            if !self.profile.idle.has(call.dependency, &call.statement) {
+                self.calls.push(call);
+                self.note_result();
+            }
         }
         for seen in traffic.seen {
             if seen.is_struck || !self.profile.idle.has(seen.dependency, &seen.statement) {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use jiff::tz::Offset;
 use ottla_formats::folder::Folder;
+use ottla_operations::change::counted;
 use ottla_system::sys::clock::wall_now;
 use ottla_types::{SortedMap, SortedSet};
 
@@ -18,10 +19,10 @@ use crate::faults::{Action, Fault};
 use crate::input::{Input, InputFile};
 use crate::judge::{Context, Expectation, listed};
 use crate::options::is_in;
-use crate::processes::Timer;
+use crate::processes::{Timer, hide_in_logs};
 use crate::profile::Profile;
 use crate::proxy::Dependency;
-use crate::report::{self, Finding, KeptRun, Obstacle, Report, counted};
+use crate::report::{self, Finding, KeptRun, Obstacle, Report};
 use crate::run::{LinesGuard, Numbers, Run, Setting, Target, cannot_run_twice};
 use crate::steps::{MAX_STEPS, Step};
 use crate::timeline::Timeline;
@@ -148,6 +149,7 @@ pub fn run(
         report.page = std::fs::write(&page, report::html(&report, arguments)).ok().map(|()| page);
     }
     if report.page.is_some() || report.kept().next().is_some() {
+        hide_in_logs(directory.path())?;
         let _ = directory.keep();
     }
     print_text(&report.details(arguments));
@@ -173,7 +175,7 @@ impl Session<'_> {
         let topics = listed(self.input.topics().into_iter().map(str::to_owned).collect());
         let input = match self.profile.is_producer {
             true => "each request".to_owned(),
-            false => format!("{} in {topics}", counted(self.input.len(), "record")),
+            false => format!("{} in {topics}", counted(self.input.len() as u64, "record")),
         };
         self.report.introduction = report::introduction(&input, &expectation, &self.profile);
         if self.options.kill.is_some() && !self.profile.member_of.is_empty() {
@@ -186,10 +188,15 @@ impl Session<'_> {
             .into_iter()
             .chain(expectation.attempt_counters())
             .collect();
+        self.report.gaps.extend(expectation.gap());
+        if !self.profile.idle_calls.is_empty() {
+            let calls = listed(self.profile.idle_calls.clone());
+            self.report.gaps.push(format!("calls that the service makes without input ({calls})"));
+        }
         if let excess @ 1.. = self.profile.excess_steps {
             self.report
                 .gaps
-                .push(format!("{} beyond the first {MAX_STEPS}", counted(excess, "step")));
+                .push(format!("{} beyond the first {MAX_STEPS}", counted(excess as u64, "step")));
         }
         let has_json = self.input.has_json();
         let obstacles = Vec::from_iter(faults.iter().map(|it| it.why_not(&self.profile, has_json)));

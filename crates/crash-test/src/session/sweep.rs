@@ -14,6 +14,8 @@ impl Session<'_> {
         strike: Strike,
     ) -> Result<Vec<Finding>, Error> {
         let (mut findings, mut rest) = (Vec::new(), trial.steps);
+        // A producer's results are judged after each strike.
+        let is_last_to_blame = self.profile.is_producer && !self.profile.may_repeat_late(strike);
         while !rest.is_empty() {
             let name = format!("{}-{}", trial.name, trial.steps.len() - rest.len() + 1);
             let finding = self.attempt(Trial { steps: rest, name: &name, ..trial })?;
@@ -30,11 +32,15 @@ impl Session<'_> {
                         Finding::not_applicable(trial.fault, "the step was never reached"),
                     )
                 }),
-                // A producer's results are judged after each strike.
-                [earlier @ .., last] if earlier.is_empty() || self.profile.is_producer => {
+                [earlier @ .., last] if earlier.is_empty() || is_last_to_blame => {
                     findings.extend(earlier.iter().map(passed).chain([named(last, finding)]));
                 }
-                _ if finding.outcome.is_fine() => findings.extend(done.iter().map(passed)),
+                // A repeated call passes, but its row must show it.
+                _ if finding.outcome.is_fine()
+                    && !finding.difference.has_allowed_repeated_call() =>
+                {
+                    findings.extend(done.iter().map(passed));
+                }
                 _ => findings.extend(self.repeat_singly(
                     Trial { steps: done, name: &name, ..trial },
                     strike,
@@ -58,7 +64,7 @@ impl Session<'_> {
             let name = format!("{}-{}", trial.name, index + 1);
             findings.extend(self.sweep(Trial { steps, name: &name, ..trial }, strike)?);
         }
-        if findings.iter().any(|it| it.outcome.is_failure()) {
+        if together.outcome.is_fine() || findings.iter().any(|it| it.outcome.is_failure()) {
             together.kept.iter().try_for_each(|it| std::fs::remove_dir_all(&it.directory))?;
         } else {
             findings.push(together);
