@@ -76,7 +76,8 @@ def run(arguments: argparse.Namespace) -> Counts:
         steps = page.parse(path.read_text())
         page.check_that_blocks_are_read(name, steps)
         languages = set() if arguments.quick else page.languages(steps)
-        setups = {language: setup_for(language) for language in sorted(languages)}
+        # The Python for PostgreSQL has more packages, so it must come first on the PATH of a page that needs both.
+        setups = {language: setup_for(language) for language in sorted(languages, key=page.LANGUAGES.index)}
         run_on_new_computer(functools.partial(follow_page, path, setups, arguments.rewrite), binary)
 
     def check(name: str) -> Counts:
