@@ -69,6 +69,8 @@ class Service:
     inputs: Mapping[str, str] = field(default_factory=ORDERS.copy)
     # A pattern for the failed rows of the table, each on a line of its own.
     rows: str = ""
+    # A pattern for what a pass does not cover.
+    gaps: str = ""
 
     @property
     def needs_postgres(self) -> bool:
@@ -128,6 +130,9 @@ def tables(*names: str) -> list[str]:
     return [*results, "--before-each", f'psql "$DATABASE_URL" -qf {shlex.quote(str(SOURCES / "schema.sql"))}']
 
 
+CHARGES = [*VIA, "--stub", "PAYMENTS_URL", *tables("payments")]
+
+
 def producer(build: Build, exit_code: int, *options: str, **expected: Any) -> Service:
     """A service that takes orders over HTTP. Those with a bug never retry, so a long wait for their events would show nothing."""
     send = ["--send", 'curl -sSf -d ref={id} "localhost:$PORT/orders"']
@@ -136,13 +141,17 @@ def producer(build: Build, exit_code: int, *options: str, **expected: Any) -> Se
 
 def charging(kind: str, exit_code: int, **expected: Any) -> Service:
     """A consumer that calls an API and writes to PostgreSQL."""
-    options = [*VIA, "--stub", "PAYMENTS_URL", *tables("payments")]
-    return Service(python("payments.py", kind, packages=PSYCOPG), exit_code, options, **{"only": STEP_FAULTS, **expected})
+    return Service(python("payments.py", kind, packages=PSYCOPG), exit_code, CHARGES, **{"only": STEP_FAULTS, **expected})
+
+
+def calling(kind: str, exit_code: int, **expected: Any) -> Service:
+    """A consumer that only calls an API."""
+    return Service(python("calls.py", kind), exit_code, ["--stub", "PAYMENTS_URL"], **expected)
 
 
 def invoicing(build: Build, exit_code: int, via: str = "DATABASE_URL", **expected: Any) -> Service:
-    """A consumer that only writes to PostgreSQL."""
-    return Service(build, exit_code, ["--via", via, *tables("invoices")], **{"only": DATABASE_FAULTS, **expected})
+    """A consumer that only writes to PostgreSQL. Those with a bug never retry either."""
+    return Service(build, exit_code, ["--via", via, *tables("invoices"), *(["--settle", "5s"] if exit_code == FAIL else [])], **{"only": DATABASE_FAULTS, **expected})
 
 
 def shop(kind: str) -> Build:
@@ -179,11 +188,19 @@ SERVICES = {
     "pausing": Service(python("slow.py", "consumer", "pauses"), PASS, only=["poll-interval"]),
     "attempts": Service(node("counting.js", "attempts"), PASS, counting("attempts"), only=["killed-before-commit"]),
     "accepted": Service(node("logged_failure.js"), PASS, ["--accept", "write-refused"], must_fail=["write-refused"], only=["acks", "write-refused"]),
+    "no-keys": calling("no-keys", PASS, only=["killed-after-step"], gaps="repeated without an idempotency key"),
     "pg-outbox": producer(software.python(OUTBOX / "outbox.py", *PSYCOPG), PASS),
     "pg-parks": producer(shop("parks"), PASS, "--parked", psql("SELECT event FROM outbox WHERE is_parked"), "--settle", "15s"),
     "pg-leases": producer(with_pg("leases.js"), PASS),
+    "pg-notified": producer(with_pg("notified.js"), PASS),
+    "pg-totals": producer(shop("totals"), PASS, "--results", psql("SELECT * FROM totals")),
     "pg-inbox": charging("inbox", PASS),
     "pg-pipeline": charging("pipeline", PASS),
+    "pg-copy": charging("copy", PASS),
+    "pg-chatty": charging("chatty", PASS, only=["killed-after-step", "call-fails", "connections-refused"], not_applicable=["killed-after-step"],
+                          gaps=r"without input \(POST /heartbeats, POST /login\).*killed after INSERT totals \(never reached\)"),
+    "pg-jobs": Service(with_pg("jobs.js"), PASS, CHARGES, only=STEP_FAULTS),
+    "pg-positions": Service(python("positions.py", packages=(*AIOKAFKA, "asyncpg==0.32.0")), PASS, [*VIA, *tables("payments")], only=DATABASE_FAULTS),
     "pg-retries": invoicing(with_pg("invoices.js", "retries"), PASS),
     "pg-batches": invoicing(software.java(SOURCES / "Batches.java", *STREAMS, "org.postgresql:postgresql:42.7.15", "org.slf4j:slf4j-nop:1.7.36"), PASS, "JDBC_URL"),
 
@@ -220,6 +237,8 @@ SERVICES = {
     **{f"slow-{protocol}": Service(python("slow.py", protocol), FAIL, must_fail=["poll-interval"], only=["poll-interval"]) for protocol in ("classic", "consumer")},
     "charges": Service(node("counting.js", "charges"), FAIL, counting("charges"), must_fail=["killed-before-commit"], only=["killed-before-commit"]),
     "not-idempotent": Service(python("transactional.py"), FAIL, ["--idempotent"], must_fail=["repeated-input"], only=["repeated-input"], fix="Transactions do not help"),
+    "wrong-token": calling("wrong-token", FAIL, must_fail=["killed-after-commit"], only=["killed-after-commit"], rows="WRONG"),
+    "drops-shipments": calling("drops-shipments", FAIL, must_fail=["call-fails"], only=["call-fails"], rows="^POST /shipments answers 503: LOST 1 call$"),
     "pg-dual-write": producer(software.python(OUTBOX / "dual_write.py", *PSYCOPG), FAIL, must_fail=["killed-while-writing", "killed-after-step"],
                               only=["killed-while-writing", "write-timed-out", "killed-after-step", "cut-before-step"], fix="outbox",
                               rows=r"^killed while writing: ROW WITHOUT EVENT.*\nkilled after COMMIT: ROW WITHOUT EVENT.*$"),
@@ -230,8 +249,12 @@ SERVICES = {
     "pg-forgets": producer(shop("forgets"), FAIL, must_fail=["killed-while-writing"], only=["killed-while-writing", "write-timed-out"], fix="acknowledged"),
     "pg-relay-dies": producer(shop("relay-dies"), FAIL, must_fail=["write-refused"], only=["killed-while-writing", "write-refused"],
                               fix="relay survive", rows="STUCK until restarted"),
+    "pg-totals-later": producer(shop("totals-later"), FAIL, "--results", psql("SELECT * FROM totals"), must_fail=["cut-before-step"], only=["cut-before-step"],
+                                fix="same transaction", rows="^cut before INSERT totals: WRONG"),
     "pg-new-keys": charging("new-keys", FAIL, must_fail=["killed-after-step"], only=["killed-after-step", "call-fails"],
                             rows=r"^killed after POST /charges: CALLED TWICE, with different.*\nkilled after INSERT payments: DUPLICATED 1 row.*$"),
+    "pg-jobs-new-keys": Service(with_pg("jobs.js", "new-keys"), FAIL, [*CHARGES, "--settle", "15s"], must_fail=["cut-after-step"], only=["cut-after-step"],
+                                rows="^cut after POST /charges: CALLED TWICE, with different idempotency keys$"),
     "pg-seen-first": charging("seen-first", FAIL, must_fail=["killed-after-step"], only=["killed-after-step", "step-held"], fix="done only after",
                               rows="^killed after INSERT seen: LOST 1 row$"),
     "pg-ignores-status": charging("ignores-status", FAIL, must_fail=["call-fails"], only=["cut-before-step", "call-fails"], fix="status", rows="503: LOST 1 call$"),
@@ -246,6 +269,7 @@ SERVICES = {
     "own-input": Service(unjudgeable("own-input"), CANNOT_JUDGE, reason="writes to .*input"),
     "new-group": Service(unjudgeable("new-group"), CANNOT_JUDGE, reason="group"),
     "never-emptied": Service(python("upsert.py", packages=AIOKAFKA), CANNOT_JUDGE, NEVER_EMPTIED, reason="--before-each"),
+    "one-key": calling("one-key", CANNOT_JUDGE, reason="same Idempotency-Key"),
     "pg-unused-proxy": invoicing(with_pg("invoices.js", "retries"), CANNOT_JUDGE, "JDBC_URL", reason="never connected to --via JDBC_URL"),
     "pg-tls": invoicing(lambda: ["env", "PGSSLMODE=require", *python("payments.py", "inbox", packages=PSYCOPG)()], CANNOT_JUDGE, reason="insists on TLS.*sslmode=disable"),
 }
@@ -268,8 +292,9 @@ def free_port() -> int:
 
 def crash_test(binary: Path, command: Sequence[Any], options: Sequence[str], inputs: Mapping[str, str] = ORDERS,
                variables: Mapping[str, str] | None = None) -> Outcome:
-    """Tests a service on a free port, in an empty directory that also takes the data of failed runs."""
-    arguments = [binary, "crash-test", "--json", "--port", "0", *(f"--input={topic}={topic}.jsonl" for topic in inputs), *options, "--", *command]
+    """Tests a service on a free port unless the options name one, in an empty directory that also takes the data of failed runs."""
+    port = [] if "--port" in options else ["--port", "0"]
+    arguments = [binary, "crash-test", "--json", *port, *(f"--input={topic}={topic}.jsonl" for topic in inputs), *options, "--", *command]
     begun = time.monotonic()
     with tempfile.TemporaryDirectory() as directory:
         for topic, text in inputs.items():

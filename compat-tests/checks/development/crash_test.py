@@ -55,6 +55,8 @@ def mistakes(service: Service, faults: Sequence[str], outcome: Outcome) -> Itera
     failed = "\n".join(f"{row['name']}: {row['summary']}" for row in reported if row["result"] in FAILURES)
     if not re.search(service.rows, failed):
         yield f"{service.rows!r} is not in the failed rows:\n{failed}"
+    if not re.search(service.gaps, gaps := ", ".join(outcome.report["not_covered"])):
+        yield f"{service.gaps!r} is not in what is not covered: {gaps}"
     if service.must_fail and not outcome.page:
         yield "there is no report.html"
     if postgres.PASSWORD in f"{outcome.report}{outcome.page}":
@@ -87,13 +89,15 @@ def options(parser: argparse.ArgumentParser) -> None:
     add_option.binary(parser)
     add_option.quick(parser, "only the two services of the example, with a few faults")
     parser.add_argument("--service", action="append", choices=SERVICES, metavar="NAME", help="only this service; can be repeated. Services: %(choices)s")
+    parser.add_argument("--postgres", action="store_true", help="only the services that use PostgreSQL")
     parser.add_argument("--rounds", type=int, default=1, help="test each service so many times (default %(default)s)")
     parser.add_argument("--jobs", type=int, default=6, help="test so many services at once; they mostly wait (default %(default)s)")
     parser.add_argument("--busy", type=int, default=0, metavar="PROCESSES", help="keep the machine busy with so many spinning processes")
 
 
 def chosen(arguments: argparse.Namespace) -> list[str]:
-    return arguments.service or list(QUICK if arguments.quick else SERVICES)
+    names = arguments.service or list(QUICK if arguments.quick else SERVICES)
+    return [name for name in names if SERVICES[name].needs_postgres or not arguments.postgres]
 
 
 def prepare(arguments: argparse.Namespace) -> None:

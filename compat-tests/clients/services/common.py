@@ -2,6 +2,7 @@
 
 import json
 import os
+import urllib.request
 
 BROKER = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
 
@@ -20,3 +21,9 @@ def raise_failure(error: object, _: object) -> None:
     """A delivery callback for confluent-kafka, which makes `flush` raise an error."""
     if error:
         raise RuntimeError(error)
+
+
+def post(path: str, body: object, key: str = "") -> None:
+    """Calls the API for payments, with an idempotency key if there is one."""
+    headers = {"Content-Type": "application/json", "Authorization": "Bearer do-not-show", **({"Idempotency-Key": key} if key else {})}
+    urllib.request.urlopen(urllib.request.Request(os.environ["PAYMENTS_URL"] + path, json.dumps(body).encode(), headers)).close()

@@ -1,8 +1,9 @@
 """Producers that take orders over HTTP, with a pool of connections to PostgreSQL. The argument chooses one.
 
 Correct: `parks` keeps an event that the broker refuses in its table, and its events have only the id of their row.
+`totals` adds to a total in the same transaction, inside a savepoint.
 With a bug: `event-first` publishes before it commits, `forgets` deletes an event before it is acknowledged, `relay-dies` loses its
-relay to the first error, and `retries-commit` repeats a transaction whose commit has got no response."""
+relay to the first error, `retries-commit` repeats a transaction whose commit has got no response, and `totals-later` adds to its total after the commit."""
 
 import json
 import os
@@ -18,6 +19,7 @@ from confluent_kafka import Producer
 from psycopg_pool import ConnectionPool
 
 KIND = sys.argv[1]
+ADD = "INSERT INTO totals VALUES ('sales', 250) ON CONFLICT (name) DO UPDATE SET cents = totals.cents + 250"
 pool = ConnectionPool(os.environ["DATABASE_URL"], min_size=2, open=True, check=ConnectionPool.check_connection, kwargs={"prepare_threshold": 0})
 producer = Producer({"bootstrap.servers": BROKER})
 
@@ -36,6 +38,11 @@ def create_order(ref: str) -> None:
             publish(event)
         else:
             database.execute("INSERT INTO outbox (event) VALUES (%s)", [event])
+        if KIND == "totals-later":
+            database.commit()
+        if KIND.startswith("totals"):
+            with database.transaction():
+                database.execute(ADD)
 
 
 def relay_one() -> bool:
