@@ -111,13 +111,14 @@ impl Item {
     /// Returns the [`Self::words`], and those of fields with bytes. Go and Jackson write them in base64, and databases
     /// in hexadecimal.
     pub fn words_with_bytes(&self) -> SortedSet<String> {
-        let bytes = |text: String| match text.strip_prefix("\\x").or(text.strip_prefix("0x")) {
-            Some(digits) => (0..digits.len())
-                .step_by(2)
-                .map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok())
-                .collect(),
-            None => STANDARD.decode(&text).ok(),
-        };
+        let bytes =
+            |text: String| match text.strip_prefix("\\x").or_else(|| text.strip_prefix("0x")) {
+                Some(digits) => (0..digits.len())
+                    .step_by(2)
+                    .map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok())
+                    .collect(),
+                None => STANDARD.decode(&text).ok(),
+            };
         let decoded =
             self.fields().into_values().filter_map(|it| String::from_utf8(bytes(it)?).ok());
         let mut words = self.words();

@@ -53,19 +53,7 @@ impl Run<'_> {
         self.await_reading()?;
         // A service that commits these records has passed over any that are missing, and is not just stuck.
         self.feed_waves_before(WAVES)?;
-        let has_lease = matches!(action, Action::Sweep(it) if self.struck > 0 && self.profile.may_repeat_late(it));
-        let lease_end = self.now() + self.profile.settle_after_fault();
-        let (difference, is_stuck) = loop {
-            let (difference, is_stuck) = self.await_end(expectation, rules, true)?;
-            if !has_lease
-                || is_stuck
-                || Outcome::of(&difference) != Outcome::Ok
-                || self.now() > lease_end
-            {
-                break (difference, is_stuck);
-            }
-            self.linger(LEASE_CHECK, &|_| false)?;
-        };
+        let (difference, is_stuck) = self.await_verdict(action, expectation, rules)?;
         let outcome = match Outcome::of(&difference) {
             _ if is_stuck => Outcome::StuckForGood,
             Outcome::Ok if self.is_zombie_stuck => Outcome::StuckUntilRestarted,
@@ -113,6 +101,25 @@ impl Run<'_> {
             self.try_restart(&mut finding, expectation, rules)?;
         }
         Ok(finding)
+    }
+
+    /// Waits until the results are final, and for a late duplicate if a lease can still bring one.
+    fn await_verdict(
+        &mut self,
+        action: Action,
+        expectation: &Expectation,
+        rules: Rules,
+    ) -> Result<(Difference, bool), Error> {
+        let has_lease = matches!(action, Action::Sweep(it) if self.struck > 0 && self.profile.may_repeat_late(it));
+        let lease_end = self.now() + self.profile.settle_after_fault();
+        loop {
+            let (difference, is_stuck) = self.await_end(expectation, rules, true)?;
+            let has_failed = is_stuck || Outcome::of(&difference) != Outcome::Ok;
+            if !has_lease || has_failed || self.now() > lease_end {
+                return Ok((difference, is_stuck));
+            }
+            self.linger(LEASE_CHECK, &|_| false)?;
+        }
     }
 
     /// Restarts the service once more, and changes the finding if that helps.
