@@ -29,9 +29,9 @@ def heartbeat(group, member):
     return frame(12, 1, text(group) + struct.pack(">i", 1) + text(member))
 
 
-def commit(group, member, generation, partitions, offset):
+def commit(group, member, generation, partitions, offset, topic=TOPIC):
     wanted = [struct.pack(">iq", partition, offset) + text("") for partition in partitions]
-    return frame(8, 2, text(group) + struct.pack(">i", generation) + text(member) + struct.pack(">q", -1) + array([text(TOPIC) + array(wanted)]))
+    return frame(8, 2, text(group) + struct.pack(">i", generation) + text(member) + struct.pack(">q", -1) + array([text(topic) + array(wanted)]))
 
 
 def describe(groups):
