@@ -127,3 +127,16 @@ fn a_verb_for_a_part_gets_no_tip_to_delete_the_whole() {
         assert!(refused.code == Some(2) && !refused.err.contains("'delete'"), "{refused:?}");
     }
 }
+
+#[cfg(unix)]
+#[test]
+fn a_verb_asks_only_for_the_topics_that_it_names() {
+    // The rule counts the requests whose response would have the other topic.
+    let script = "for name in a b other; do $o topics create $name >&2; done
+                  $o faults fail Metadata LEADER_NOT_AVAILABLE --topic other >&2
+                  $o topics describe b a b | grep -o '^Topic: .'
+                  $o topics delete a missing 'in valid' --if-exists >&2
+                  hits() { $o faults rules | awk 'NR == 2 { print $2 }'; }
+                  hits; $o topics list >&2; hits";
+    assert_eq!(crate::defaults::Project::new().run("", script).0, "Topic: a\nTopic: b\n0\n1\n");
+}

@@ -8,7 +8,9 @@ use ottla_protocol::messages::describe_topic_partitions_request::{
     Cursor, DescribeTopicPartitionsRequest, TopicRequest,
 };
 use ottla_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponse;
-use ottla_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use ottla_protocol::messages::list_partition_reassignments_request::{
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsTopics,
+};
 use ottla_protocol::messages::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment,
 };
@@ -140,7 +142,7 @@ fn describe<'t>(
     let resources: Vec<_> = names.iter().map(|name| Resource::Topic(name.clone())).collect();
     let settings = configs::describe(client, &resources, false)?;
     let live: SortedSet<i32> = client.brokers().keys().copied().collect();
-    let mut reassignments = reassignments(client)?;
+    let mut reassignments = reassignments(client, topics)?;
     let mut details = details.unwrap_or_default();
     let mut described = Vec::new();
     for (topic, mut settings) in topics.iter().zip(settings) {
@@ -347,8 +349,20 @@ fn partitions(
     }
 }
 
-fn reassignments(client: &mut Client) -> Result<Reassignments, ClientError> {
-    let request = ListPartitionReassignmentsRequest { timeout_ms: 30_000, ..Default::default() };
+fn reassignments(
+    client: &mut Client,
+    topics: &[MetadataResponseTopic],
+) -> Result<Reassignments, ClientError> {
+    let named = |topic: &MetadataResponseTopic| ListPartitionReassignmentsTopics {
+        name: topic.name.clone().unwrap_or_default(),
+        partition_indexes: topic.partitions.iter().map(|it| it.partition_index).collect(),
+        ..Default::default()
+    };
+    let request = ListPartitionReassignmentsRequest {
+        timeout_ms: 30_000,
+        topics: Some(topics.iter().map(named).collect()),
+        ..Default::default()
+    };
     let answer = client.retry(|client| {
         let answer: ListPartitionReassignmentsResponse = client.call_controller(&request)?;
         check(answer.error_code, answer.error_message.as_ref())?;

@@ -1,9 +1,10 @@
 //! Selects the topics that `ottla topics` and `kafka-topics` act on, and lists them.
 
-use ottla_client::Client;
+use ottla_client::{Client, ClientError};
 use ottla_operations::topics::is_internal;
+use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_types::parse_uuid;
+use ottla_types::{Sort as _, SortedSet, parse_uuid};
 
 use super::names::TopicPattern;
 use super::{describe, tables};
@@ -47,7 +48,7 @@ impl Selection<'_> {
             return self.matching_as_in_kafka(client);
         }
         let pattern = self.pattern.map(TopicPattern::new).transpose()?;
-        let mut topics = client.topics()?;
+        let mut topics = self.candidates(client)?;
         let mut pattern =
             pattern.map(|it| it.among(topics.iter().filter_map(|topic| topic.name.as_deref())));
         if let Some(pattern) = pattern.as_mut().filter(|_| self.purpose == Purpose::Change)
@@ -69,6 +70,25 @@ impl Selection<'_> {
             };
             fits && !(self.excludes_internal && is_internal(name, topic.is_internal))
         });
+        Ok(topics)
+    }
+
+    /// Returns the named topics that exist, or all topics if none is named. A cluster can have so many
+    /// that listing them takes longer than the command's own work.
+    fn candidates(&self, client: &mut Client) -> Result<Vec<MetadataResponseTopic>, ClientError> {
+        if self.names.is_empty() {
+            return client.topics();
+        }
+        let names = Vec::from_iter(SortedSet::from_iter(self.names.iter().map(String::as_str)));
+        let mut topics = client.retry(|client| client.metadata(Some(&names)))?.topics;
+        // The list of all topics would leave these out.
+        let unlisted = [
+            ErrorCode::UnknownTopicOrPartition,
+            ErrorCode::InvalidTopicException,
+            ErrorCode::TopicAuthorizationFailed,
+        ];
+        topics.retain(|topic| unlisted.iter().all(|error| topic.error_code != error.code()));
+        topics.order_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
 
