@@ -19,6 +19,7 @@ pub mod full_disk;
 mod ignored_metadata;
 pub mod lifecycle;
 pub mod listeners;
+pub mod log_configs;
 mod lost_replicas;
 mod lost_transactions;
 mod metadata_changes;

@@ -30,7 +30,8 @@ use ottla_types::BrokerId;
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
-use super::storage::{self, Platform};
+use super::log_configs::LogConfigs;
+use super::storage::Platform;
 use super::{directories, replication};
 
 pub fn parts(
@@ -119,13 +120,11 @@ fn partitions(
     store: &Arc<LogStore>,
     platform: &Platform,
 ) -> Arc<PartitionTable> {
-    let of_topics = settings.clone();
+    let (of_topics, configs) = (settings.clone(), LogConfigs::default());
     Arc::new(PartitionTable::new(Surroundings {
         local: node_id,
         store: store.clone(),
-        log_configs: Box::new(move |image, topic| {
-            storage::log_config(&of_topics.current(), image, topic)
-        }),
+        log_configs: Box::new(move |image, topic| configs.get(&of_topics.current(), image, topic)),
         max_lag: settings.current().millis(keys::REPLICA_LAG_TIME_MAX_MS),
         clock: platform.clock.clone(),
     }))

@@ -5,25 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_broker::tiering::RemoteStore;
-use ottla_config::{Config, RuntimeConfig, keys, topic};
-use ottla_coordinator::transaction::TRANSACTION_TOPIC;
+use ottla_config::{Config, RuntimeConfig, keys};
+use ottla_metadata::cluster::ClusterImage;
 use ottla_metadata::cluster::records::level;
-use ottla_metadata::cluster::{ClusterImage, ConfigResource, is_internal_topic};
 use ottla_network::client::Transport;
-use ottla_storage::log::LogConfig;
 use ottla_storage::log_manager::{DirectoryLocks, Known, LogStore, StoreError, StoreOptions};
 use ottla_system::sys::clock::Clock;
 use ottla_system::sys::disk::Disk;
 use ottla_system::sys::file_rules::FileRules;
-use ottla_system::sys::hash::HashMap;
 use ottla_system::sys::random::Random;
-use ottla_tiering::record::METADATA_TOPIC;
 use ottla_types::{BrokerId, TopicId, TopicPartition};
-use parking_lot::Mutex;
 use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::background::Job;
+use super::log_configs::LogConfigs;
 use super::transports::SecureTransports;
 
 /// Maximum number of files that stay open without being in use.
@@ -86,37 +82,14 @@ pub(crate) fn open(
     LogStore::open_locked(options, locks, added).map(Arc::new)
 }
 
-/// The current settings for the logs of a topic.
-pub fn log_config(config: &Config, image: &ClusterImage, name: &str) -> LogConfig {
-    let overrides = image.settings(&ConfigResource::topic(name)).cloned().unwrap_or_default();
-    let mut log = topic::log_config(&overrides, config);
-    log.tiering.take_if(|_| is_internal_topic(name) || name == METADATA_TOPIC);
-    // No controller knows a broker's static defaults. The store would return a key that compaction has
-    // deleted, and the list of objects has no keys.
-    log.cleanup_policy.compact &= log.tiering.is_none() && name != METADATA_TOPIC;
-    if name == TRANSACTION_TOPIC {
-        // A step could store that a transaction is complete long before its markers: `log/write_back.rs`.
-        log.flush_bytes = u64::MAX;
-    }
-    if name == METADATA_TOPIC {
-        // Synced segments are deleted on the word of these records, so a power failure must not take them.
-        log.flush_messages = 1;
-        // Nor must the broker's defaults, if someone has created the topic by hand.
-        let unlimited = |key, value| if overrides.contains_key(key) { value } else { -1 };
-        log.retention_ms = unlimited("retention.ms", log.retention_ms);
-        log.retention_bytes = unlimited("retention.bytes", log.retention_bytes);
-    }
-    log
-}
-
 /// Loads all logs that the metadata contains; renames the others, which are stray.
-pub fn load(store: &LogStore, config: &Config, image: &ClusterImage) -> Result<(), StoreError> {
-    // Deriving the settings is a large part of opening a small log, so a topic's logs share them.
-    let configs = Mutex::new(HashMap::<String, Arc<LogConfig>>::default());
-    let config_of = |topic: &str| {
-        let derive = || Arc::new(log_config(config, image, topic));
-        Arc::clone(configs.lock().entry(topic.to_owned()).or_insert_with(derive))
-    };
+pub fn load(
+    store: &LogStore,
+    config: &Arc<Config>,
+    image: &ClusterImage,
+) -> Result<(), StoreError> {
+    let configs = LogConfigs::default();
+    let config_of = |topic: &str| configs.get(config, image, topic);
     let node = BrokerId(config.node().id);
     let topic_of = |name: &TopicPartition, found| topic_of(image, node, name, found);
     let directory_of = |name: &TopicPartition| {

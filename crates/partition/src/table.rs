@@ -26,7 +26,7 @@ use super::traffic::Traffic;
 use super::{Partition, PartitionFigures};
 
 /// Returns the current settings for the logs of a topic.
-pub type LogConfigs = dyn Fn(&ClusterImage, &str) -> LogConfig + Send + Sync;
+pub type LogConfigs = dyn Fn(&ClusterImage, &str) -> Arc<LogConfig> + Send + Sync;
 
 /// What the table uses of the broker.
 pub struct Surroundings {
@@ -263,7 +263,7 @@ impl PartitionTable {
     }
 
     fn log_config(&self, image: &ClusterImage, topic: &str) -> Arc<LogConfig> {
-        Arc::new((self.surroundings.log_configs)(image, topic))
+        (self.surroundings.log_configs)(image, topic)
     }
 
     fn change(
@@ -553,7 +553,7 @@ mod tests {
         PartitionTable::new(Surroundings {
             local: LOCAL,
             store: Arc::new(store.unwrap()),
-            log_configs: Box::new(|_, _| LogConfig::default()),
+            log_configs: Box::new(|_, _| Arc::default()),
             max_lag: Duration::ZERO,
             clock,
         })

@@ -12,6 +12,7 @@ use ottla_metadata::controller::{
 };
 use ottla_network::client::Tcp;
 use ottla_network::test_client::Client;
+use ottla_node::log_configs::LogConfigs;
 use ottla_node::replication;
 use ottla_partition::replication::ReplicaFetchers;
 use ottla_partition::table::{PartitionTable, Surroundings};
@@ -90,12 +91,13 @@ impl Second {
         };
         let epoch = parts.controller.submit(registration).await.unwrap();
         let image = parts.controller.image();
+        let config = Arc::new(config);
         storage::load(&store, &config, &image).unwrap();
-        let settings = config.clone();
+        let (settings, configs) = (config.clone(), LogConfigs::default());
         let table = PartitionTable::new(Surroundings {
             local: SECOND,
             store,
-            log_configs: Box::new(move |image, topic| storage::log_config(&settings, image, topic)),
+            log_configs: Box::new(move |image, topic| configs.get(&settings, image, topic)),
             max_lag: Duration::from_secs(30),
             clock: platform.clock.clone(),
         });

@@ -86,7 +86,7 @@ pub fn open_logs(
     })
     .unwrap();
     store.load(&|_| Arc::new(log_config.clone()), &|_, found| found, &|_| None).unwrap();
-    let log_config = log_config.clone();
+    let log_config = Arc::new(log_config.clone());
     let table = PartitionTable::new(Surroundings {
         local: ME,
         store: Arc::new(store),
