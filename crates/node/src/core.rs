@@ -294,6 +294,7 @@ impl Core {
     /// Ends the work in the background and closes the logs, after clients were shut out.
     pub fn close_logs(&self, membership: Membership) {
         let epoch = self.stop_work(membership);
+        self.quorum.shorten_next_start(&self.parts.controller);
         self.parts.log_store.close_clean(epoch);
     }
 

@@ -3,7 +3,8 @@
 pub mod moves;
 pub mod quorum;
 pub mod replication;
-pub mod sasl;
+pub mod restarts;
+mod sasl;
 pub mod secured;
 mod stalls;
 pub mod tls;

@@ -105,19 +105,25 @@ impl MetadataPublisher {
         if !(by_time || by_size) {
             return;
         }
-        let (raft, image) = (Arc::clone(&self.raft), Arc::clone(image));
-        let started = self.raft.start_snapshot_task(async move {
-            match write_snapshot(&raft, &image) {
-                Ok(id) => tracing::info!("[SnapshotGenerator] Created snapshot {}", id.file_name()),
-                Err(error) => tracing::error!(%error, "cannot write a snapshot of the metadata"),
-            }
-        });
-        match started {
-            Ok(true) => self.last_snapshot = now,
-            Ok(false) => {}
-            Err(error) => tracing::error!(%error, "cannot start a thread that writes a snapshot"),
+        if start_snapshot(&self.raft, image) {
+            self.last_snapshot = now;
         }
     }
+}
+
+/// Writes a snapshot of a committed image in the background. False if that cannot begin now.
+pub(super) fn start_snapshot(raft: &Arc<Raft>, image: &Arc<ClusterImage>) -> bool {
+    let (log, image) = (Arc::clone(raft), Arc::clone(image));
+    let started = raft.start_snapshot_task(async move {
+        match write_snapshot(&log, &image) {
+            Ok(id) => tracing::info!("[SnapshotGenerator] Created snapshot {}", id.file_name()),
+            Err(error) => tracing::error!(%error, "cannot write a snapshot of the metadata"),
+        }
+    });
+    started.unwrap_or_else(|error| {
+        tracing::error!(%error, "cannot start a thread that writes a snapshot");
+        false
+    })
 }
 
 impl Observer<ControllerMachine> for &mut MetadataPublisher {

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::bootstrap::default_records;
 use super::configs::ConfigRules;
 use super::machine::ControllerOptions;
-use super::publisher::{MetadataPublisher, PublishedImages, SnapshotRules};
+use super::publisher::{MetadataPublisher, PublishedImages, SnapshotRules, start_snapshot};
 use super::remote::RemoteController;
 use super::serving::MetadataTask;
 use super::{Controller, RegisterController, not_controller};
@@ -30,6 +30,9 @@ const REGISTRATION_PAUSE: Duration = Duration::from_millis(100);
 
 /// Nodes that start together have a leader after this time.
 const USUAL_ELECTION: Duration = Duration::from_secs(5);
+
+/// A stop writes a snapshot if the log has grown by so many bytes since the last one.
+const SNAPSHOT_AT_STOP_BYTES: u64 = 1 << 20;
 
 /// What a node needs to take part.
 #[derive(Debug)]
@@ -229,6 +232,17 @@ impl ControllerCloser {
             }
         }
         Ok(image)
+    }
+
+    /// Begins a snapshot if the next start would otherwise replay many records. Each restart of a broker
+    /// adds two for each of its partitions. [`Self::close`] waits for the snapshot.
+    pub fn shorten_next_start(&self, controller: &Controller) {
+        let image = controller.image();
+        // A node that has found no leader has no committed image.
+        if image.metadata_version() > 0 && self.raft.unsnapshotted_bytes() >= SNAPSHOT_AT_STOP_BYTES
+        {
+            start_snapshot(&self.raft, &image);
+        }
     }
 
     /// Syncs and closes the metadata log. Call it when the future of [`start`] has ended. Waits for
