@@ -37,7 +37,8 @@ pub async fn handle(
         }
     };
     let config = context.broker.config.current();
-    let all = context.broker.log_store.describe().into_iter();
+    let topics = wanted.as_ref().map(|wanted| Vec::from_iter(wanted.keys().map(Str::as_str)));
+    let all = context.broker.log_store.describe(topics.as_deref()).into_iter();
     // The metadata log may have a directory of its own, which is not listed.
     let shown = all.filter(|directory| config.node().log_dirs.contains(&directory.path));
     let is_supported = context.image().metadata_version() >= level::CORDONED_DIRECTORIES;

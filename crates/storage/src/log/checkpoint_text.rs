@@ -11,6 +11,7 @@
 //! `leader-epoch-checkpoint` has `epoch offset` in each line. Fields are written with one space
 //! between them, and parsed with any whitespace. A file without lines has no entries.
 
+use core::fmt::NumBuffer;
 use std::fmt::Write as _;
 
 use ottla_types::{LeaderEpoch, Offset, TopicId, TopicPartition, parse_uuid, uuid_text};
@@ -57,8 +58,11 @@ pub fn encode_offsets<'a>(
 ) -> String {
     encode(entries, |text, (partition, offset)| {
         let TopicPartition { topic, partition } = partition;
-        // Writing to a string cannot fail.
-        let _ = writeln!(text, "{topic} {partition} {offset}");
+        // Without a formatter, since each deletion of a topic writes the lines of all other logs.
+        let (mut first, mut second) = (NumBuffer::new(), NumBuffer::new());
+        let (partition, offset) =
+            (partition.format_into(&mut first), offset.0.format_into(&mut second));
+        text.extend([&**topic, " ", partition, " ", offset, "\n"]);
     })
 }
 
@@ -73,6 +77,7 @@ pub fn decode_epochs(text: &str) -> Result<Vec<(LeaderEpoch, Offset)>, Checkpoin
 /// The text of `leader-epoch-checkpoint`.
 pub fn encode_epochs(entries: impl ExactSizeIterator<Item = (LeaderEpoch, Offset)>) -> String {
     encode(entries, |text, (epoch, offset)| {
+        // Writing to a string cannot fail.
         let _ = writeln!(text, "{epoch} {offset}");
     })
 }

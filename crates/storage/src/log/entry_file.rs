@@ -65,8 +65,8 @@ impl<E: IndexEntry> EntryFile<E> {
     }
 
     /// The file.
-    pub fn slot(&mut self) -> &mut FileSlot {
-        &mut self.slot
+    pub fn slot(&self) -> &FileSlot {
+        &self.slot
     }
 
     /// Number of entries.

@@ -17,6 +17,9 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::file_names::{FileKind, Phase, SegmentFile};
 
+/// A number that no file in [`OpenFiles`] has.
+const NOT_KEPT: u64 = u64::MAX;
+
 /// The disk and its open files, shared by many logs.
 #[derive(Debug)]
 pub struct OpenFiles {
@@ -242,6 +245,20 @@ impl FileSlot {
     /// The open file; `NotFound` if it does not exist.
     pub fn existing(&self) -> io::Result<Arc<dyn DiskFile>> {
         self.open_locked(self.state.lock(), Open::Write)
+    }
+
+    /// Lets [`Self::existing`] return a read-only file until the result is dropped. A start uses this for
+    /// logs that it only checks: it is cheaper than opening for changes, and keeps no descriptor. After an
+    /// error it does nothing, so that `existing` reports the error.
+    pub(super) fn open_for_reading(&self) -> Option<Arc<dyn DiskFile>> {
+        let mut state = self.state.lock();
+        if state.open.is_some() {
+            return None;
+        }
+        let file =
+            self.folder.files.open(&self.path_in(state.phase, state.serial), Open::Read).ok()?;
+        state.open = Some((NOT_KEPT, Arc::downgrade(&file)));
+        Some(file)
     }
 
     /// The open file, which is created if needed.

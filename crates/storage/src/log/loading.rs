@@ -73,7 +73,7 @@ impl Log {
         }
         let explain = |error| health.explain(dir, error);
         let disk = folder.files.disk();
-        let entries = match disk.list(dir) {
+        let entries = match disk.list_with_some_lengths(dir, &|name| !is_read_whole(name)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 disk.create_dir_all(dir).map(|()| Vec::new())
             }
@@ -256,11 +256,9 @@ fn load_epochs(
     options: &LogOptions,
     has_records: bool,
 ) -> io::Result<Option<EpochFile>> {
-    // Kafka creates an empty file, and fills it with the first epoch.
-    let is_unused = |it: &Entry| it.name == LEADER_EPOCH_CHECKPOINT && it.len == 0 && !has_records;
-    let loaded = if lists(entries, LEADER_EPOCH_CHECKPOINT) && !entries.iter().any(is_unused) {
+    let loaded = if lists(entries, LEADER_EPOCH_CHECKPOINT) {
         let end = options.recovery_point.filter(|end| options.clean && *end > Offset::ZERO);
-        EpochFile::load(folder).and_then(|file| file.within(end))
+        EpochFile::load(folder, has_records).and_then(|file| file.within(end))
     } else if has_records {
         Err(io::Error::new(io::ErrorKind::InvalidData, "leader-epoch-checkpoint is missing"))
     } else {
@@ -273,6 +271,12 @@ fn load_epochs(
         }
         other => other.map(Some),
     }
+}
+
+/// True for the small files, whose lengths a listing need not have.
+fn is_read_whole(name: &str) -> bool {
+    [PARTITION_METADATA, LEADER_EPOCH_CHECKPOINT].contains(&name)
+        || name.ends_with(FileKind::ProducerSnapshot.suffix())
 }
 
 fn is_damage(error: &io::Error) -> bool {

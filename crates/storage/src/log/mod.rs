@@ -37,6 +37,7 @@
 //! segments with only the latest record of each key, which leaves gaps between offsets
 //! (`compaction/`). *Truncation* removes the end, where a follower differs from its leader. A
 //! *tiered* log deletes segments that have a remote copy, and keeps its start (`tiered.rs`).
+//! The files of a deleted segment stay for a while (`deleted.rs`).
 //!
 //! # In this code
 //!
@@ -54,6 +55,7 @@ pub mod checkpoint_text;
 pub mod compaction;
 mod config;
 pub mod damage;
+mod deleted;
 mod entry_file;
 pub mod epochs;
 mod error;
@@ -97,6 +99,8 @@ use ottla_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, SortedMap, Tim
 pub use self::append::{AppendError, AppendInfo};
 pub use self::batch_list::ListedBatch;
 pub use self::config::{CleanupPolicy, LogConfig, TieringConfig};
+use self::deleted::DeletedSegment;
+pub(crate) use self::deleted::REMOVAL_RETRY_MS;
 use self::epochs::Epochs;
 pub use self::error::{DirectoryHealth, LogError, ReadError};
 use self::files::{Folder, OpenFiles};
@@ -113,8 +117,6 @@ pub use self::ticket::Ticket;
 pub use self::time_search::{
     OffsetFor, OffsetSpec, TimeSearch, TimestampAndOffset, first_record_from,
 };
-use self::truncation::DeletedSegment;
-pub(crate) use self::truncation::REMOVAL_RETRY_MS;
 pub use self::txn_index::{AbortedSet, AbortedTransaction};
 
 /// The type of a log.
@@ -372,8 +374,8 @@ impl Log {
         self.folder.retire();
         // The sessions of clients can keep the log itself for long.
         let closed = self.closed.values_mut().map(|segment| &mut **segment);
-        let deleted = self.deleted.iter_mut().map(|deleted| &mut deleted.segment);
-        closed.chain(deleted).chain([&mut self.active]).for_each(Segment::give_up_files);
+        closed.chain([&mut self.active]).for_each(Segment::give_up_files);
+        self.deleted.iter_mut().for_each(DeletedSegment::give_up_files);
     }
 
     fn first_base(&self) -> Offset {

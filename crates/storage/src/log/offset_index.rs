@@ -82,7 +82,7 @@ impl OffsetIndex {
     }
 
     /// The file.
-    pub fn slot(&mut self) -> &mut FileSlot {
+    pub fn slot(&self) -> &FileSlot {
         self.entries.slot()
     }
 

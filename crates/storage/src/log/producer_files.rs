@@ -16,8 +16,8 @@ use ottla_system::sys::removal::Order;
 use ottla_types::{Offset, SortedSet, Timestamp};
 
 use super::damage::check::unless_damaged;
-use super::file_names::{FileKind, segment_file};
-use super::files::Folder;
+use super::file_names::{FileKind, Phase, segment_file};
+use super::files::{FileSlot, Folder};
 use super::producers::{Prepared, ProducerContext, ProducerError, Producers, ProducersUpdate};
 use super::snapshot;
 use super::txn_index::{AbortedTransaction, TransactionIndex};
@@ -255,6 +255,18 @@ impl ProducerFiles {
         self.snapshots.remove(&offset);
         self.unsynced.remove(&offset);
         Ok(())
+    }
+
+    /// Renames the snapshot at `offset` for a later removal, and returns its file if there is one.
+    pub(super) fn mark_snapshot_deleted(&mut self, offset: Offset) -> io::Result<Option<FileSlot>> {
+        if !self.snapshots.contains(&offset) {
+            return Ok(None);
+        }
+        let file = FileSlot::new(&self.folder, offset, FileKind::ProducerSnapshot);
+        file.rename(Phase::Deleted)?;
+        self.snapshots.remove(&offset);
+        self.unsynced.remove(&offset);
+        Ok(Some(file))
     }
 
     /// Removes snapshots that no segment needs.

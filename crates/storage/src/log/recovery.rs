@@ -98,7 +98,7 @@ impl Loader {
         let marked = self.marker.map(|marker| self.segments.range(..=marker.from).next_back());
         let marked = marked.map(|found| found.map_or(Offset::ZERO, |(base, _)| *base));
         let mut doubtful = marked.map_or(unsynced, |from| from.min(unsynced));
-        let mut next = Offset(i64::MIN);
+        let (mut next, mut known_end) = (Offset(i64::MIN), None);
         while let Some((base, segment)) = self.segments.range(next..).next() {
             let base = *base;
             next = base + 1;
@@ -106,10 +106,12 @@ impl Loader {
             let newest = base < doubtful && following.is_none();
             // The last sync may have ended with this segment before its indexes were complete.
             let is_last_synced = base < unsynced && following == Some(unsynced);
-            let fault = match segment.index_fault(newest)? {
-                None if newest => unreadable(segment, closed_at.unwrap_or(Offset::ZERO))?,
-                None if is_last_synced => segment.time_index_fault()?,
-                fault => fault,
+            let fault = if newest {
+                let end = end_after_clean_stop(segment, closed_at.unwrap_or(Offset::ZERO))?;
+                known_end = end.ok();
+                end.err()
+            } else {
+                index_fault(segment, is_last_synced)?
             };
             if base < doubtful && fault.is_none() {
                 continue;
@@ -141,7 +143,7 @@ impl Loader {
             }
         }
         self.adopt_epochs(&vote);
-        let log_end = self.drop_if_before(log_start)?;
+        let log_end = self.drop_if_before(log_start, known_end)?;
         self.finish_producers(log_end, resume)?;
         self.epochs.write()?;
         Ok(log_end)
@@ -354,10 +356,14 @@ impl Loader {
 
     /// Returns the end of the log. A log that ends before its start offset is emptied, because its
     /// files are not those that the checkpoint belongs to.
-    fn drop_if_before(&mut self, log_start: Offset) -> io::Result<Offset> {
+    fn drop_if_before(
+        &mut self,
+        log_start: Offset,
+        known_end: Option<Offset>,
+    ) -> io::Result<Offset> {
         let now = self.options.clock.wall();
         if let Some(last) = self.segments.values().next_back() {
-            let log_end = last.read_next_offset()?;
+            let log_end = known_end.map_or_else(|| last.read_next_offset(), Ok)?;
             if log_end >= log_start {
                 return Ok(log_end);
             }
@@ -467,17 +473,36 @@ fn replay_batches(segment: &Segment, producers: &mut ProducerFiles, end: Offset)
     replayed
 }
 
-/// Why the last segment must be checked after a clean shutdown at `closed_at`, if it must.
-fn unreadable(segment: &Segment, closed_at: Offset) -> io::Result<Option<&'static str>> {
-    match segment.read_next_offset() {
-        Ok(next) if closed_at > Offset::ZERO && next != closed_at => {
-            Ok(Some("the log does not end at its recovery point"))
-        }
-        Ok(next) if next == segment.base() || segment.fits(next + -1) => Ok(None),
-        Ok(_) => Ok(Some("the last offset does not belong into the segment")),
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(Some("batches are damaged")),
-        Err(error) => Err(error),
+/// Why the indexes of any other segment than the last one after a clean shutdown must be rebuilt.
+fn index_fault(segment: &Segment, is_last_synced: bool) -> io::Result<Option<&'static str>> {
+    match segment.index_fault(false)? {
+        None if is_last_synced => segment.time_index_fault(),
+        fault => Ok(fault),
     }
+}
+
+/// Returns the end of the last segment after a clean shutdown at `closed_at`, or else why the segment must
+/// be checked.
+fn end_after_clean_stop(
+    segment: &Segment,
+    closed_at: Offset,
+) -> io::Result<Result<Offset, &'static str>> {
+    let (sizes, [log, index, time_index, _]) = (segment.sizes(), segment.slots());
+    // Nothing may be written while these are open.
+    let _files = [(log, sizes.size), (index, sizes.index), (time_index, sizes.time_index)]
+        .map(|(slot, len)| if len > 0 { slot.open_for_reading() } else { None });
+    if let Some(fault) = segment.index_fault(true)? {
+        return Ok(Err(fault));
+    }
+    Ok(match segment.read_next_offset() {
+        Ok(next) if closed_at > Offset::ZERO && next != closed_at => {
+            Err("the log does not end at its recovery point")
+        }
+        Ok(next) if next == segment.base() || segment.fits(next + -1) => Ok(next),
+        Ok(_) => Err("the last offset does not belong into the segment"),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Err("batches are damaged"),
+        Err(error) => return Err(error),
+    })
 }
 
 /// The result of checking a segment.

@@ -70,8 +70,10 @@ impl EpochFile {
     }
 
     /// Reads the file; `InvalidData` if it is damaged. The previous process may not have synced it.
-    pub fn load(folder: &Arc<Folder>) -> io::Result<Self> {
+    pub fn load(folder: &Arc<Folder>, has_records: bool) -> io::Result<Self> {
         let epochs = match read_text(folder, LEADER_EPOCH_CHECKPOINT)? {
+            // Kafka creates an empty file, and fills it with the first epoch.
+            Some(text) if text.is_empty() && !has_records => return Ok(Self::new(folder)),
             // The beginning of a file can look like a shorter one with other epochs.
             Some(text) if !text.ends_with('\n') || text.lines().count() < 2 => {
                 return Err(invalid(format!("{LEADER_EPOCH_CHECKPOINT} is incomplete")));

@@ -85,7 +85,7 @@ impl TimeIndex {
     }
 
     /// The file.
-    pub fn slot(&mut self) -> &mut FileSlot {
+    pub fn slot(&self) -> &FileSlot {
         self.entries.slot()
     }
 

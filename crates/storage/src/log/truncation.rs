@@ -16,16 +16,6 @@ use super::retention::{
 use super::segment::Segment;
 use super::{Log, LogError, LogKind, Rewound, TieringConfig};
 
-/// Time until the removal of deleted files is tried again.
-pub const REMOVAL_RETRY_MS: i64 = 60_000;
-
-/// A deleted segment whose files will be removed later, because readers may still use them.
-#[derive(Debug)]
-pub(super) struct DeletedSegment {
-    pub(super) segment: Segment,
-    pub(super) due: Timestamp,
-}
-
 impl Log {
     /// Removes all batches with offsets of `offset` or higher; false if there are none.
     pub fn truncate_to(&mut self, offset: Offset, why: Order) -> Result<bool, LogError> {
@@ -148,7 +138,7 @@ impl Log {
         self.active.mark_deleted(why)?;
         let new = Segment::create(&self.folder, offset, self.clock.wall())?;
         let old = std::mem::replace(&mut self.active, new);
-        self.deleted.push(DeletedSegment { segment: old, due: self.deletion_time() });
+        self.remove_later(old, None);
         self.log_start = offset;
         self.log_end = offset;
         self.recovery_point = offset;
@@ -217,14 +207,15 @@ impl Log {
     /// Deletes segments as the retention settings allow, and returns their number.
     pub fn run_retention(&mut self, high_watermark: Offset) -> Result<usize, LogError> {
         // No miss is returned when it waits for the disk.
-        Ok(self.try_retention(high_watermark, OnMiss::Wait)?.unwrap_or(0))
+        Ok(self.try_retention(high_watermark, usize::MAX, OnMiss::Wait)?.unwrap_or(0))
     }
 
-    /// As [`Self::run_retention`], but can return an error instead of waiting for the disk. The
-    /// inner error is what is not in memory; nothing was deleted then.
+    /// As [`Self::run_retention`], but deletes at most `limit` segments, and can return an error instead
+    /// of waiting for the disk. The inner error is what is not in memory; nothing was deleted then.
     pub fn try_retention(
         &mut self,
         high_watermark: Offset,
+        limit: usize,
         on_miss: OnMiss,
     ) -> Result<Result<usize, CacheMiss>, LogError> {
         self.check_online()?;
@@ -232,7 +223,8 @@ impl Log {
             if rolls {
                 self.roll_to(self.log_end)?;
             }
-            if reasons.is_empty() { Ok(0) } else { self.delete_first(&reasons) }
+            let reasons = &reasons[..reasons.len().min(limit)];
+            if reasons.is_empty() { Ok(0) } else { self.delete_first(reasons) }
         });
         self.publish_marks();
         self.or_miss(gone)
@@ -350,36 +342,9 @@ impl Log {
     /// Renames a segment that no longer belongs to the log. It is removed later.
     fn delete_later(&mut self, mut segment: Segment, why: Order) -> io::Result<()> {
         segment.mark_deleted(why)?;
-        let base = segment.base();
-        self.deleted.push(DeletedSegment { segment, due: self.deletion_time() });
-        self.producers.forget_snapshot(base)
-    }
-
-    pub(super) fn deletion_time(&self) -> Timestamp {
-        Timestamp(self.clock.wall().0.saturating_add(self.config.file_delete_delay_ms))
-    }
-
-    /// Removes the files of segments that were deleted more than `file.delete.delay.ms` ago. Those
-    /// that cannot be removed are tried again later, and cost only space.
-    pub fn remove_deleted(&mut self) -> Result<(), LogError> {
-        let now = self.clock.wall();
-        if self.retired || self.deleted.iter().all(|deleted| deleted.due > now) {
-            return Ok(());
-        }
-        let (due, waiting) = std::mem::take(&mut self.deleted)
-            .into_iter()
-            .partition::<Vec<_>, _>(|deleted| deleted.due <= now);
-        self.deleted = waiting;
-        let mut removed = Ok(());
-        for DeletedSegment { mut segment, .. } in due {
-            if let Err(source) = segment.remove(Order::Earlier) {
-                self.deleted
-                    .push(DeletedSegment { segment, due: Timestamp(now.0 + REMOVAL_RETRY_MS) });
-                removed = Err(LogError::Storage { path: self.folder.path.clone(), source });
-            }
-        }
-        self.publish_marks();
-        removed
+        let snapshot = self.producers.mark_snapshot_deleted(segment.base())?;
+        self.remove_later(segment, snapshot);
+        Ok(())
     }
 
     /// Restores the producer state at `end`.

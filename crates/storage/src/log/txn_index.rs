@@ -113,8 +113,8 @@ impl TransactionIndex {
     }
 
     /// The file.
-    pub fn slot(&mut self) -> &mut FileSlot {
-        &mut self.slot
+    pub fn slot(&self) -> &FileSlot {
+        &self.slot
     }
 
     /// True without entries.

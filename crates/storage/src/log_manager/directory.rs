@@ -1,5 +1,6 @@
 //! A log directory: its id, its lock, and its checkpoint files.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -144,6 +145,14 @@ impl LogDirectory {
         logs.marks.iter().map(|(name, marks)| (name.clone(), marks.clone())).collect()
     }
 
+    /// The same for one topic.
+    pub(super) fn logs_of(&self, topic: &str) -> Vec<(TopicPartition, Arc<LogMarks>)> {
+        let logs = self.logs.lock();
+        let from_first = logs.marks.range(TopicPartition::new(topic, 0)..);
+        let of_topic = from_first.take_while(|(name, _)| *name.topic == *topic);
+        of_topic.map(|(name, marks)| (name.clone(), marks.clone())).collect()
+    }
+
     pub(super) fn add(&self, name: &TopicPartition, marks: &Arc<LogMarks>) {
         let mut logs = self.logs.lock();
         logs.marks.insert(name.clone(), marks.clone());
@@ -205,30 +214,27 @@ impl LogDirectory {
     ) -> io::Result<()> {
         // Collected with the lock held, so that an older state never overwrites a newer one.
         let mut written = self.written.lock();
-        let mut entries = Vec::new();
-        let fingerprint = {
+        let (text, is_empty) = {
             let logs = self.logs.lock();
-            let offsets = logs.marks.values().map(|marks| offset(marks));
-            let fingerprint = offsets.fold(logs.changes, mix);
-            if written.get(name) == Some(&fingerprint) {
-                return Ok(());
-            }
-            let known = logs.marks.iter();
-            entries.extend(known.filter_map(|(name, marks)| Some((name.clone(), offset(marks)?))));
-            fingerprint
+            let known = logs.marks.iter().filter_map(|(name, marks)| Some((name, offset(marks)?)));
+            let entries = Vec::from_iter(known);
+            (encode_offsets(entries.iter().copied()), entries.is_empty())
         };
-        let text = encode_offsets(entries.iter().map(|(name, offset)| (name, *offset)));
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(&text);
+        if written.get(name) == Some(&hash) {
+            return Ok(());
+        }
+        // After an error, the file can have either text.
+        written.remove(name);
         if name == LOG_START_CHECKPOINT {
             // See `log_starts.rs`.
             let copy = self.path.join(LOG_START_COPY);
-            if !entries.is_empty() || self.disk.exists(&copy) {
+            if !is_empty || self.disk.exists(&copy) {
                 replace_file(&*self.disk, &copy, text.as_bytes())?;
             }
         }
         replace_file(&*self.disk, &self.path.join(name), text.as_bytes())?;
-        // An offset that has changed in between is newer in the file than in the hash; the next run
-        // then writes once too often.
-        written.insert(name, fingerprint);
+        written.insert(name, hash);
         Ok(())
     }
 
@@ -279,7 +285,7 @@ impl LogDirectory {
 
     /// Writes up to where each log is compacted.
     pub(super) fn write_cleaned(&self) -> io::Result<()> {
-        let known = self.logs().iter().any(|(_, marks)| marks.cleaned_to().is_some());
+        let known = self.logs.lock().marks.values().any(|marks| marks.cleaned_to().is_some());
         if !known && !self.disk.exists(&self.path.join(CLEANER_CHECKPOINT)) {
             return Ok(());
         }
@@ -345,12 +351,6 @@ impl LogDirectory {
         let marker = serde_json::to_vec(&CleanShutdown { version: 0, broker_epoch })?;
         replace_file(&*self.disk, &self.path.join(CLEAN_SHUTDOWN), &marker)
     }
-}
-
-/// Adds an offset to a hash; the order matters.
-fn mix(fingerprint: u64, offset: Option<Offset>) -> u64 {
-    let offset = offset.map_or(u64::MAX, |offset| offset.0.cast_unsigned());
-    (fingerprint.rotate_left(5) ^ offset).wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }
 
 impl Rewound for LogDirectory {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ottla_system::sys::disk::Entry;
 use ottla_system::sys::hash::HashSet;
+use ottla_system::sys::memory::grow_heap;
 use ottla_system::sys::removal::Order;
 use ottla_system::sys::tasks::spawn_scoped;
 use ottla_system::sys::windows_disk::{is_held, is_unlinked};
@@ -24,6 +25,9 @@ use crate::log::file_names::{
     REMOTE_LOG_INDEX_CACHE, SegmentFile,
 };
 use crate::log::{Log, LogConfig, LogError, LogOptions, RecoveryReport};
+
+/// So many loaded logs need less memory than [`grow_heap`] provides.
+const LOGS_PER_HEAP_STEP: usize = 64;
 
 /// Returns the settings of a topic's logs.
 pub type ConfigOf<'c> = dyn Fn(&str) -> Arc<LogConfig> + Sync + 'c;
@@ -256,6 +260,9 @@ impl LogStore {
             let name = &current[index];
             if !directory.health().is_online() {
                 return;
+            }
+            if index % LOGS_PER_HEAP_STEP == LOGS_PER_HEAP_STEP - 1 {
+                grow_heap();
             }
             let options = self.options_for(directory, checkpoints, name, known);
             let path = directory.path().join(name.to_string());

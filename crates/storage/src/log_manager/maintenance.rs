@@ -35,6 +35,9 @@ const SYNCED_AT_A_LOOK: usize = 100;
 /// Number of loads during retention of one log; usually there is one for each segment.
 const RETENTION_RETRIES: usize = 10_000;
 
+/// Maximum number of segments that retention renames before it lets appends have the log's lock.
+pub(super) const SEGMENTS_PER_RETENTION_STEP: usize = 32;
+
 impl LogStore {
     /// Deletes segments as retention allows, every `log.retention.check.interval.ms`. The locks of
     /// logs are not held while the age of a segment is read from the disk.
@@ -52,19 +55,23 @@ impl LogStore {
 
     pub(super) fn run_retention_of(&self, name: &TopicPartition) -> Result<(), LogError> {
         let mut misses = CacheMisses::with_retries(RETENTION_RETRIES);
-        let (mut outcome, mut checked) = (Ok(()), None);
+        let (mut outcome, mut checked, mut first_end) = (Ok(()), None, None);
         loop {
-            let mut unchecked = None;
+            let (mut unchecked, mut has_more) = (None, false);
             self.with_log(name, |log| {
                 let high_watermark = log.marks().high_watermark();
+                let end = *first_end.get_or_insert_with(|| log.log_end_offset());
+                let limit = SEGMENTS_PER_RETENTION_STEP;
                 let gone = match log.unchecked_deletable(misses.on_miss()) {
-                    Ok(Ok(None)) => log.try_retention(high_watermark, misses.on_miss()),
+                    Ok(Ok(None)) => log.try_retention(high_watermark, limit, misses.on_miss()),
                     found => found.map(|found| found.map(|base| unchecked = base).map(|()| 0)),
                 };
                 match gone {
                     Ok(Ok(0)) => {}
                     Ok(Ok(gone)) => {
                         tracing::info!(partition = %name, gone, "retention deleted segments");
+                        // Later records are left to the next run, so that a producer cannot prolong this one.
+                        has_more = gone == limit && log.marks().first_base() < end;
                     }
                     Ok(Err(miss)) => misses.add(miss),
                     Err(error) => outcome = Err(error),
@@ -74,10 +81,10 @@ impl LogStore {
             if let Some(base) = unchecked.filter(|_| unchecked != checked) {
                 checked = unchecked;
                 check_segment(&|act| self.with_log(name, act), base, |_| true)?;
-            } else if misses.is_empty() {
-                return outcome;
-            } else {
+            } else if !misses.is_empty() {
                 misses.load();
+            } else if !has_more {
+                return outcome;
             }
         }
     }
@@ -182,15 +189,18 @@ impl LogStore {
         }
     }
 
-    /// Removes deleted files and directories whose delay is over.
+    /// Removes deleted files and directories whose delay is over, without the locks of logs.
     pub fn run_removals(&self) {
         let now = self.options.clock.wall();
         for name in self.changed_names(PeriodicJob::Removals, LogMarks::has_removals) {
-            self.with_log(&name, |log| {
-                if let Err(error) = log.remove_deleted() {
-                    tracing::warn!(partition = %name, %error, "cannot remove old segments yet");
-                }
-            });
+            let mut removal = None;
+            self.with_log(&name, |log| removal = log.begin_removal());
+            if let Some(mut removal) = removal
+                && let Err(error) = removal.run()
+            {
+                tracing::warn!(partition = %name, %error, "cannot remove old segments yet");
+                self.with_log(&name, |log| log.retry_removal(&mut removal));
+            }
         }
         self.remove_deleted_logs(now);
     }

@@ -551,15 +551,23 @@ impl LogStore {
         self.hosted.lock().get(name).map(|hosted| hosted.directory.id())
     }
 
-    /// The directories and logs, for DescribeLogDirs.
-    pub fn describe(&self) -> Vec<DirectoryDescription> {
-        self.directories.iter().map(|directory| self.describe_one(directory)).collect()
+    /// The directories with the logs of these topics, or of all, for DescribeLogDirs.
+    pub fn describe(&self, topics: Option<&[&str]>) -> Vec<DirectoryDescription> {
+        self.directories.iter().map(|directory| self.describe_one(directory, topics)).collect()
     }
 
-    fn describe_one(&self, directory: &LogDirectory) -> DirectoryDescription {
+    fn describe_one(
+        &self,
+        directory: &LogDirectory,
+        topics: Option<&[&str]>,
+    ) -> DirectoryDescription {
         let online = directory.health().is_online();
         let space = online.then(|| self.options.disk.space(directory.path()).ok()).flatten();
-        let logs = directory.logs().into_iter().map(|(name, marks)| {
+        let logs = match topics {
+            Some(topics) => topics.iter().flat_map(|topic| directory.logs_of(topic)).collect(),
+            None => directory.logs(),
+        };
+        let logs = logs.into_iter().map(|(name, marks)| {
             let future =
                 self.future_of(&name).filter(|future| future.directory().id() == directory.id());
             let future = future.map(|_| {

@@ -78,6 +78,18 @@ pub trait Disk: Send + Sync + Debug + 'static {
         self.create_dir_all(path)
     }
 
+    /// As [`Self::list`], but gives the length 0 to the files whose names fail `needs_len`. Each length costs
+    /// a system call.
+    fn list_with_some_lengths(
+        &self,
+        path: &Path,
+        needs_len: &dyn Fn(&str) -> bool,
+    ) -> io::Result<Vec<Entry>> {
+        let mut entries = self.list(path)?;
+        entries.iter_mut().filter(|entry| !needs_len(&entry.name)).for_each(|entry| entry.len = 0);
+        Ok(entries)
+    }
+
     /// A disk for temporary data makes its syncs real from now on.
     fn require_syncs(&self) {}
 

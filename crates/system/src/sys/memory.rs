@@ -1,4 +1,4 @@
-//! Fits the default sizes of buffers to the memory limit of a container.
+//! Fits the default sizes of buffers to the memory limit of a container, and prepares the heap for growth.
 
 use std::sync::LazyLock;
 
@@ -21,4 +21,10 @@ pub fn limit() -> Option<u64> {
 pub fn budget(usual: usize) -> usize {
     let share = limit().map_or(u64::MAX, |limit| (limit / SHARES).max(MIN_BUDGET));
     usual.min(usize::try_from(share).unwrap_or(usize::MAX))
+}
+
+/// Makes room for half a megabyte of small allocations on this thread. glibc would otherwise extend the
+/// thread's heap with one system call for each page.
+pub fn grow_heap() {
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(512 << 10)));
 }

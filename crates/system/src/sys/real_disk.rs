@@ -96,26 +96,31 @@ impl Disk for RealDisk {
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<Entry>> {
+        self.list_with_some_lengths(path, &|_| true)
+    }
+
+    fn list_with_some_lengths(
+        &self,
+        path: &Path,
+        needs_len: &dyn Fn(&str) -> bool,
+    ) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::new();
         for entry in fs::read_dir(path)? {
             let entry = entry?;
-            let kind = entry.file_type().ok();
-            let (is_dir, len) = if kind.is_some_and(|kind| kind.is_dir()) {
-                (true, 0)
-            } else {
-                // Only the whole path follows a link, but it takes longer to look up.
-                let is_file = kind.is_some_and(|kind| kind.is_file());
-                let metadata = if is_file {
-                    files::listed_metadata(&entry)
-                } else {
-                    fs::metadata(entry.path())
-                };
-                // Files that have been removed meanwhile are left out.
-                let Ok(metadata) = metadata else { continue };
-                (metadata.is_dir(), if metadata.is_dir() { 0 } else { metadata.len() })
-            };
             let name = entry.file_name().to_string_lossy().into_owned();
-            entries.push(Entry { name, is_dir, len });
+            let metadata = match entry.file_type() {
+                Ok(kind) if kind.is_dir() || kind.is_file() && !needs_len(&name) => {
+                    entries.push(Entry { name, is_dir: kind.is_dir(), len: 0 });
+                    continue;
+                }
+                Ok(kind) if kind.is_file() => files::listed_metadata(&entry),
+                // Only the whole path follows a link, but it takes longer to look up.
+                _ => fs::metadata(entry.path()),
+            };
+            // Files that have been removed meanwhile are left out.
+            let Ok(metadata) = metadata else { continue };
+            let len = if metadata.is_dir() || !needs_len(&name) { 0 } else { metadata.len() };
+            entries.push(Entry { name, is_dir: metadata.is_dir(), len });
         }
         Ok(entries)
     }
@@ -581,6 +586,8 @@ mod tests {
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         let entry = |name: &str, is_dir, len| Entry { name: name.to_owned(), is_dir, len };
         assert_eq!(entries, [entry("f", false, 5), entry("t-0", true, 0)]);
+        let unsized_entries = RealDisk::default().list_with_some_lengths(dir.path(), &|_| false);
+        assert!(unsized_entries.unwrap().contains(&entry("f", false, 0)));
         let (total, usable) = RealDisk::default().space(dir.path()).unwrap();
         assert!(total > 0 && usable <= total);
     }

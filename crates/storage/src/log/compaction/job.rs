@@ -17,7 +17,6 @@ use crate::log::damage::Trust;
 use crate::log::file_names::{FileKind, Phase, segment_file};
 use crate::log::files::Folder;
 use crate::log::segment::Segment;
-use crate::log::truncation::DeletedSegment;
 use crate::log::{Log, LogConfig, LogError, Ticket};
 
 /// The state of a log when its compaction begins.
@@ -199,9 +198,10 @@ impl Log {
         for segment in &mut compacted {
             segment.rename(Phase::Live)?;
         }
-        let due = self.deletion_time();
-        for old in bases.iter().filter_map(|base| self.closed.remove(base)) {
-            self.deleted.push(DeletedSegment { segment: *old, due });
+        for base in &bases {
+            if let Some(old) = self.closed.remove(base) {
+                self.remove_later(*old, None);
+            }
         }
         self.closed.extend(compacted.into_iter().map(|segment| (segment.base(), segment.into())));
         bases.retain(|base| !self.closed.contains_key(base));

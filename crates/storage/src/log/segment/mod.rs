@@ -202,7 +202,7 @@ impl Segment {
     }
 
     /// All its files, the log file first.
-    fn slots(&mut self) -> [&FileSlot; 4] {
+    pub(super) fn slots(&self) -> [&FileSlot; 4] {
         [&self.log, self.offsets.slot(), self.times.slot(), self.aborted.slot()]
     }
 

@@ -326,7 +326,7 @@ fn nonblocking_retention_returns_cache_misses_and_deletes_nothing() {
     }
     let (segments, mut misses) = (log.segments().count(), 0);
     let gone = loop {
-        match log.try_retention(Offset(60), OnMiss::Fail).unwrap() {
+        match log.try_retention(Offset(60), usize::MAX, OnMiss::Fail).unwrap() {
             Ok(gone) => break gone,
             Err(miss) => miss.load().unwrap(),
         }

@@ -1,6 +1,7 @@
 //! Deleted logs and segments, whose files are removed later.
 
 use super::*;
+use crate::log_manager::maintenance::SEGMENTS_PER_RETENTION_STEP;
 
 #[test]
 fn a_failed_removal_is_tried_again_and_fails_nothing() {
@@ -122,4 +123,127 @@ fn a_copy_that_is_deleted_during_its_sync_fails_no_directory() {
         assert!(sync.join().unwrap().is_err());
     });
     assert!(store.all_online());
+}
+
+/// The owner of a log, which notes what happens to the disk while it holds the lock.
+#[derive(Debug)]
+struct Watched {
+    log: Mutex<Log>,
+    disk: MemoryDisk,
+    most_changes: Mutex<u64>,
+    files_removed: Mutex<usize>,
+}
+
+impl LogHolder for Watched {
+    fn with_log(&self, act: &mut dyn FnMut(&mut Log)) {
+        let files = || self.disk.files(Path::new("/a/t-0")).len();
+        let (changes, before) = (self.disk.operations(), files());
+        act(&mut self.log.lock());
+        let mut most = self.most_changes.lock();
+        *most = (self.disk.operations() - changes).max(*most);
+        *self.files_removed.lock() += before.saturating_sub(files());
+    }
+}
+
+/// Returns a synced log with one record in each segment, of which retention keeps only the last.
+fn expired_log(store: &LogStore, segments: usize) -> Log {
+    let config = LogConfig { segment_bytes: 100, retention_bytes: 1, ..LogConfig::default() };
+    let mut log = store.open_log(&name(0), TOPIC, Arc::new(config), ANYWHERE).unwrap();
+    fill(&mut log, segments as i64);
+    let end = log.log_end_offset();
+    log.flush(end).unwrap();
+    log.high_watermark_advanced(end);
+    store.run_recovery_point_checkpoint();
+    assert_eq!(log.segments().count(), segments);
+    log
+}
+
+fn delete_and_remove(site: &Site, store: &LogStore) {
+    store.run_retention();
+    site.clock.advance(Duration::from_secs(61));
+    store.run_removals();
+}
+
+#[test]
+fn retention_holds_a_lock_for_a_few_renames_and_for_no_removal() {
+    let most_changes = |segments| {
+        let site = Site::new(&["/a"]);
+        let (store, _) = site.loaded();
+        let watched = Arc::new(Watched {
+            log: Mutex::new(expired_log(&store, segments)),
+            disk: site.disk.clone(),
+            most_changes: Mutex::default(),
+            files_removed: Mutex::default(),
+        });
+        let weak: Weak<Watched> = Arc::downgrade(&watched);
+        store.attach(&name(0), weak);
+        delete_and_remove(&site, &store);
+        assert_eq!(watched.log.lock().segments().count(), 1);
+        assert!(site.entries("/a/t-0").len() <= 6, "{:?}", site.entries("/a/t-0"));
+        assert_eq!(*watched.files_removed.lock(), 0);
+        *watched.most_changes.lock()
+    };
+    assert_eq!(most_changes(300), most_changes(3 * SEGMENTS_PER_RETENTION_STEP));
+}
+
+#[test]
+fn a_crash_at_any_point_of_a_long_retention_leaves_the_end_of_the_log() {
+    const SEGMENTS: usize = SEGMENTS_PER_RETENTION_STEP + 3;
+    for point in 0.. {
+        assert!(point < 1000, "retention never ends");
+        let site = Site::new(&["/a"]);
+        let (store, _) = site.loaded();
+        let held = hold(&store, 0, expired_log(&store, SEGMENTS));
+        site.disk.break_with(Fault::stop(point));
+        delete_and_remove(&site, &store);
+        let is_complete = site.disk.refusals() == 0;
+        drop((held, store));
+        match point % 3 {
+            0 => site.disk.power_lost(&Random::from_seed(point)),
+            _ => site.disk.process_killed(),
+        }
+        let (store, _) = site.loaded();
+        let log = store.open_log(&name(0), TOPIC, small(), ANYWHERE).unwrap();
+        let start = log.log_start_offset().0;
+        assert!(start < SEGMENTS as i64 && !log.marks().is_damaged(), "{point}");
+        assert_eq!(read_all(&log), values(start..SEGMENTS as i64), "{point}");
+        assert!(!site.entries("/a/t-0").iter().any(|name| name.ends_with(".deleted")), "{point}");
+        if is_complete {
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_late_removal_leaves_a_new_log_of_the_same_name_alone() {
+    let site = Site::new(&["/a"]);
+    let (store, _) = site.loaded();
+    let old = hold(&store, 0, expired_log(&store, 3));
+    store.run_retention();
+    site.clock.advance(Duration::from_secs(61));
+    let mut removal = old.0.lock().begin_removal().unwrap();
+    store.delete(&[name(0)], Order::TopicDeleted).unwrap();
+    let _new = hold(&store, 0, expired_log(&store, 3));
+    store.run_retention();
+    let files = site.entries("/a/t-0");
+    removal.run().unwrap();
+    assert_eq!(site.entries("/a/t-0"), files);
+}
+
+#[test]
+fn a_deletion_writes_only_the_checkpoints_that_name_the_log() {
+    let site = Site::new(&["/a"]);
+    let (store, _) = site.loaded();
+    let held = [0, 1, 2].map(|partition| take(&store, partition));
+    fill(&mut held[2].0.lock(), 3);
+    held[2].0.lock().delete_records_before(Offset(1)).unwrap();
+    let syncs_for = |partition| {
+        let before = site.disk.syncs();
+        store.delete(&[name(partition)], Order::TopicDeleted).unwrap();
+        site.disk.syncs() - before
+    };
+    syncs_for(0);
+    // The rename has one sync, and each file has two. The log starts have a copy.
+    assert_eq!([syncs_for(1), syncs_for(2)], [1 + 2 * 2, 1 + 4 * 2]);
+    assert_eq!(site.text("/a/log-start-offset-checkpoint"), "0\n0\n");
 }

@@ -5,6 +5,7 @@ mod boots;
 mod cleaning;
 mod damage_matrix;
 mod deleting;
+mod many_logs;
 mod misplaced;
 mod model;
 mod moving;
@@ -593,7 +594,7 @@ fn other_directories_work_after_one_has_failed() {
     // New logs are created in a working directory.
     let log = take(&store, 2);
     assert!(log.0.lock().dir().starts_with("/a"));
-    assert!(store.describe()[1].failure.is_some() && store.describe()[0].failure.is_none());
+    assert!(store.describe(None)[1].failure.is_some() && store.describe(None)[0].failure.is_none());
     store.close_clean(1);
     assert!(site.disk.exists(Path::new("/a/.kafka_cleanshutdown")));
     assert!(!site.disk.exists(Path::new("/b/.kafka_cleanshutdown")));

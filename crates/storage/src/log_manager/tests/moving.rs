@@ -58,7 +58,7 @@ fn a_copy_replaces_its_log() {
     let (store, _) = site.loaded();
     let (held, future) = copied(&store);
     assert_eq!(ending(&site, B, "-future"), 1);
-    let described = store.describe();
+    let described = store.describe(None);
     assert_eq!(described[1].logs[0].future, Some(Some(0)));
     assert_eq!(described[0].logs[0].future, None);
     {

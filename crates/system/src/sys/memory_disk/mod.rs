@@ -148,6 +148,11 @@ impl MemoryDisk {
         self.volume.lock().syncs
     }
 
+    /// Number of files that are open.
+    pub fn open_files(&self) -> usize {
+        Arc::strong_count(&self.volume.lock().open) - 1
+    }
+
     /// Descriptors are exhausted when so many files are open.
     pub fn allow_open(&self, most: usize) {
         self.volume.lock().most_open = Some(most);

@@ -190,8 +190,12 @@ impl Disk for WindowsDisk {
             result => return result,
         }
         let renamed = self.retry_for(LONG_PATIENCE, || {
-            if has_extension(to, DELETED) && self.disk.exists(to) {
-                self.unlink(to, Order::Earlier)?;
+            // Another thread can remove that file at any time. Callers take `NotFound` for a missing source.
+            if has_extension(to, DELETED)
+                && let Err(error) = self.unlink(to, Order::Earlier)
+                && error.kind() != io::ErrorKind::NotFound
+            {
+                return Err(error);
             }
             rename()
         });
