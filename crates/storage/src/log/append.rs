@@ -283,14 +283,25 @@ impl Log {
         Ok(age.is_none_or(|age| age > self.config.roll_ms().saturating_sub(self.roll_jitter)))
     }
 
-    /// Starts a new segment where the last one ends, even if the leader's log has a gap there: by
-    /// that, recovery recognizes whether records are missing.
-    fn roll(&mut self, outline: &Outline) -> io::Result<()> {
+    /// Starts a new segment where the last one ends, even if the log has a gap there: by that, recovery
+    /// recognizes whether records are missing.
+    pub fn roll_at_end(&mut self) -> io::Result<()> {
+        self.roll_to(self.end_of_batches()?)
+    }
+
+    /// The offset after the last batch. A truncation can leave the end of the log behind it.
+    fn end_of_batches(&self) -> io::Result<Offset> {
         // No checksum covers the offsets in the file, so they are read only if they must be.
-        let mut end = self.log_end;
-        if self.may_end_in_gap {
-            end = unless_damaged(self.active.read_next_offset())?.map_or(end, |read| read.min(end));
+        if !self.may_end_in_gap {
+            return Ok(self.log_end);
         }
+        let read = unless_damaged(self.active.read_next_offset())?;
+        Ok(read.map_or(self.log_end, |read| read.min(self.log_end)))
+    }
+
+    /// As [`Self::roll_at_end`], before an append.
+    fn roll(&mut self, outline: &Outline) -> io::Result<()> {
+        let end = self.end_of_batches()?;
         if outline.last_offset - end <= i64::from(i32::MAX) {
             return self.roll_to(end);
         }

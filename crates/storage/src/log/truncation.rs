@@ -221,7 +221,7 @@ impl Log {
         self.check_online()?;
         let gone = self.find_deletable(high_watermark, on_miss).and_then(|(reasons, rolls)| {
             if rolls {
-                self.roll_to(self.log_end)?;
+                self.roll_at_end()?;
             }
             let reasons = &reasons[..reasons.len().min(limit)];
             if reasons.is_empty() { Ok(0) } else { self.delete_first(reasons) }

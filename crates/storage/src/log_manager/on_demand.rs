@@ -79,9 +79,8 @@ impl LogStore {
         }
         self.try_with_log(name, |log| {
             log.check_online()?;
-            let end = log.log_end_offset();
             if log.segments().last().is_some_and(|active| active.size() > 0) {
-                log.roll_to(end).map_err(|error| log.explain(error))?;
+                log.roll_at_end().map_err(|error| log.explain(error))?;
             }
             Ok(())
         })

@@ -247,3 +247,20 @@ fn a_deletion_writes_only_the_checkpoints_that_name_the_log() {
     assert_eq!([syncs_for(1), syncs_for(2)], [1 + 2 * 2, 1 + 4 * 2]);
     assert_eq!(site.text("/a/log-start-offset-checkpoint"), "0\n0\n");
 }
+
+#[test]
+fn a_roll_after_a_truncation_within_a_batch_costs_no_later_record() {
+    let site = Site::new(&["/a"]);
+    let (store, _) = site.loaded();
+    let held = take(&store, 0);
+    for values in [&["kept"][..], &["cut", "cut"]] {
+        append(&mut held.0.lock(), batch(values)).unwrap();
+    }
+    held.0.lock().truncate_to(Offset(2), Order::LeaderDiverges).unwrap();
+    store.retain_now(&name(0)).unwrap();
+    append(&mut held.0.lock(), batch(&["later"])).unwrap();
+    drop((held, store));
+    site.disk.process_killed();
+    let (store, _) = site.loaded();
+    assert_eq!(take(&store, 0).0.lock().log_end_offset(), Offset(3));
+}

@@ -74,7 +74,7 @@ impl Run {
             56..62 => self.on_store("background flush", LogStore::run_flush),
             62..66 => self.on_store("recovery points", LogStore::run_recovery_point_checkpoint),
             66..69 => self.on_store("log starts", LogStore::run_log_start_checkpoint),
-            69..72 => self.on_log("roll", |log| log.roll_to(log.log_end_offset()).unwrap()),
+            69..72 => self.on_log("roll", |log| log.roll_at_end().unwrap()),
             72..76 => self.truncate(),
             76..80 => self.delete_records(),
             80..83 => {
