@@ -84,8 +84,13 @@ curl -H 'Ottla-View: 1' localhost:9404/api/topics
 ```
 ";
 
+const VIEW_ROUTERS: [&str; 2] = ["crates/http/src/view/mod.rs", "crates/http/src/view/changes.rs"];
+
+/// The manual tells users to call these routes of the web UI. Only their comments describe the others.
+const VIEW_ROUTES_IN_MANUAL: [&str; 2] = ["/api/topics", "/api/produce"];
+
 /// Title and introduction of each section, and the files whose `// GET /path: text` comments it lists.
-const ROUTE_SECTIONS: [(&str, &str, &[&str]); 5] = [
+const ROUTE_SECTIONS: [(&str, &str, &[&str]); 4] = [
     (
         "Probes and metrics",
         "A probe responds with status 200 if all is well, and otherwise with 503 and the reason. \
@@ -101,16 +106,11 @@ const ROUTE_SECTIONS: [(&str, &str, &[&str]); 5] = [
     ),
     (
         "Data of the web UI",
-        "These routes need the header `Ottla-View: 1`, and [credentials](security.md#authentication-for-the-web-ui-and-metrics) on a \
-         secured broker. Parameters go into the query string, and the responses are JSON. All routes below `/api/` \
-         belong to the web UI, and can change in any release. In scripts, use the [commands](commands.md).",
-        &["crates/http/src/view/mod.rs"],
-    ),
-    (
-        "Changes from the web UI",
-        "These routes also need the setting [`ottla.http.view.write.enable`](../develop/web-ui.md#settings). Send the \
-         parameters as a URL-encoded form.",
-        &["crates/http/src/view/changes.rs"],
+        "The routes below `/api/` belong to the web UI, and can change in any release. In scripts, use the [commands](commands.md). \
+         These routes need the header `Ottla-View: 1`, and [credentials](security.md#authentication-for-the-web-ui-and-metrics) on a \
+         secured broker. A GET has its parameters in the query string. A POST has them in a URL-encoded form, and needs the setting \
+         [`ottla.http.view.write.enable`](../develop/web-ui.md#settings). The responses are JSON.",
+        &VIEW_ROUTERS,
     ),
     (
         "Fault injection",
@@ -134,7 +134,10 @@ fn the_page_of_routes_is_current() {
         page += &format!("\n## {title}\n\n{introduction}\n\n| Route | Purpose |\n|---|---|\n");
         let code: String = files.iter().map(|file| read(file)).collect();
         for (route, purpose) in code.lines().filter_map(route) {
-            page += &format!("| `{route}` | {purpose} |\n");
+            let path = route.split(' ').nth(1).unwrap();
+            if !path.starts_with("/api/") || VIEW_ROUTES_IN_MANUAL.contains(&path) {
+                page += &format!("| `{route}` | {purpose} |\n");
+            }
         }
     }
     assert_current("docs/reference/http-api.md", &page);
@@ -143,14 +146,14 @@ fn the_page_of_routes_is_current() {
 #[test]
 fn each_arm_of_a_router_has_its_comment() {
     let starts = ["(\"/", "\"", "(\"GET", "(\"POST", "(\"DELETE"];
-    for (_, _, files) in ROUTE_SECTIONS {
+    for file in ROUTE_SECTIONS.map(|(.., files)| files[0]).into_iter().chain([VIEW_ROUTERS[1]]) {
         // Actions are fields of one route.
-        let code = read(files[0]).split("async fn act(").next().unwrap().to_owned();
+        let code = read(file).split("async fn act(").next().unwrap().to_owned();
         let lines: Vec<_> = code.lines().map(str::trim).collect();
         let is_arm =
             |line: &str| starts.iter().any(|it| line.starts_with(it)) && line.contains(" => ");
         let arms: Vec<_> = lines.windows(2).filter(|pair| is_arm(pair[1])).collect();
-        assert!(!arms.is_empty(), "{files:?}");
+        assert!(!arms.is_empty(), "{file}");
         for pair in arms {
             let (named, _) = route(pair[0]).unwrap_or_else(|| panic!("no comment: {}", pair[1]));
             let words: BTreeSet<_> = named.split([' ', '/']).collect();

@@ -1,5 +1,8 @@
 //! A page at `/` that shows topics, groups and records, and its data as JSON below `/api/`.
 //!
+//! The comment above each arm of a router describes its route. Parameters in brackets are optional, and
+//! all lists take `sort` and `reverse`.
+//!
 //! The page can only read, unless [`changes`] are switched on. On a secured broker it needs a login
 //! ([`access`]) and has the rights of that user; otherwise those of any client.
 //!
@@ -303,7 +306,7 @@ fn respond(source: &mut Source<'_>, name: &str, query: &str) -> Result<Vec<u8>, 
         "overview" => json(&overview::overview(source)),
         // GET /api/history [topic] [group] [flows]: Returns recent rates, lag, rebalances, and the hints that still hold, from all brokers. For a topic or group, `hints` includes its refused requests. `flows=true` adds the producers and consumers of each topic.
         "history" => json(&history::describe(source, parsed(query)?)?),
-        // GET /api/topics [filter] [internal] [hide-schemas] [skip] [sort] [reverse]: Lists one page of topics. `hide-schemas=true` leaves out the schema registry's topic. In this and the other lists, `sort` names the field to sort by.
+        // GET /api/topics [filter] [internal] [hide-schemas] [skip] [sort] [reverse]: Lists one page of topics. `hide-schemas=true` leaves out the schema registry's topic. `sort` names the field to sort by.
         "topics" => json(&topics::list(source, &parsed(query)?)?),
         // GET /api/topic name: Returns a topic's partitions and settings.
         "topic" => json(&topics::describe(source, &parsed(query)?)?),

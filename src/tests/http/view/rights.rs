@@ -172,11 +172,17 @@ fn is_refused(status: u16, body: &str) -> bool {
 
 #[test]
 fn the_tables_have_every_route() {
-    let reference = include_str!("../../../../docs/reference/http-api.md");
-    let name = |text: &'static str| text.split([' ', '?', '`']).next().unwrap();
+    let routers = concat!(
+        include_str!("../../../../crates/http/src/view/mod.rs"),
+        include_str!("../../../../crates/http/src/view/changes.rs"),
+    );
+    let name = |text: &'static str| text.split([' ', '?', ':']).next().unwrap();
     let covered =
         Vec::from_iter([&LISTS[..], &DESCRIPTIONS, &OTHERS].concat().into_iter().map(name));
-    for route in ["`GET /api/", "`POST /api/"].iter().flat_map(|it| reference.split(it).skip(1)) {
+    let routes = ["// GET /api/", "// POST /api/"].map(|it| routers.split(it).skip(1));
+    let routes = Vec::from_iter(routes.into_iter().flatten());
+    assert!(!routes.is_empty());
+    for route in routes {
         assert!(covered.contains(&name(route)), "{} is not covered", name(route));
     }
 }
