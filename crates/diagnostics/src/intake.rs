@@ -69,6 +69,7 @@ impl Observer for Diagnostics {
             (GroupEvent::Notice(text), _) if self.has_charts => {
                 self.recorder.add_notice(group, text)
             }
+            (GroupEvent::Deleted, _) if self.is_on() => self.recorder.add_deleted_group(group),
             _ => return,
         }
         self.recorder.make_room();

@@ -88,8 +88,9 @@ pub fn follow(
         following.transactions.apply(image, &following.partitions);
         following.share_state.coordinator.apply(image, &following.partitions);
         delete_group_state(&following, delta, &runtime);
-        for topic in &delta.deleted_topics {
-            Diagnostics::of(&following).recorder.add_deleted(&topic.name);
+        if following.is_observed {
+            let recorder = &Diagnostics::of(&following).recorder;
+            recorder.change_topics(&delta.deleted_topics, &delta.created_topics);
         }
         following.image.send_replace(Arc::new(image.clone()));
     };

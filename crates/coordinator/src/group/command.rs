@@ -245,6 +245,8 @@ pub enum GroupEvent {
     Member(MemberChange),
     /// A line of the log about its members or its assignment.
     Notice(String),
+    /// It was deleted, or has expired.
+    Deleted,
 }
 
 /// The effect that runs a job on another thread.

@@ -35,8 +35,8 @@ pub use self::classic::ClassicConfig;
 use self::classic::{LoadingGroups, refuse_join, refuse_sync};
 use self::command::{
     Answer, AwaitJobs, CheckTopics, Command, CommitInTransaction, Delete, DeleteOffsets, Describe,
-    Effect, EndTransaction, FetchOffsets, FetchStableOffsets, Heartbeat, KindOf, Leave, List,
-    Listing, OffsetErrors, TopicsDeleted, TopicsMissing,
+    Effect, EndTransaction, FetchOffsets, FetchStableOffsets, GroupEvent, Heartbeat, KindOf, Leave,
+    List, Listing, OffsetErrors, TopicsDeleted, TopicsMissing,
 };
 use self::kind::Group;
 pub use self::metadata::{Environment, Metadata};
@@ -302,7 +302,8 @@ impl GroupMachine {
         let mut records = self.offsets.forget_group(id);
         records.extend(slot.group.tombstones(id));
         // The tombstones may need several batches. Those of the group come last.
-        deletion(ticket, records)
+        let effects = vec![Effect::Report(id.clone(), GroupEvent::Deleted)];
+        Decision { effects, ..deletion(ticket, records) }
     }
 
     fn carry_out(&mut self, now: Now, ticket: Ticket, command: Command) -> Out {

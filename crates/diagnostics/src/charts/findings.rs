@@ -5,7 +5,7 @@ use ottla_config::topic::log_config;
 use ottla_metadata::cluster::{ClusterImage, ConfigResource};
 use ottla_security::acl::ResourceType::{Group, Topic};
 use ottla_storage::log::LogConfig;
-use ottla_types::{Sort as _, TopicPartition};
+use ottla_types::{Sort as _, Timestamp, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use crate::Diagnostics;
@@ -15,6 +15,8 @@ use crate::report::state::{PartitionName, Query};
 
 /// A watched hint has ended if it was not reported for this time.
 const WATCH_ENDS_MS: i64 = 5000;
+/// A hint can be ahead of this node's metadata for this time.
+const SETTLES_MS: i64 = 1000;
 /// Any other finding is past if it has not recurred for this time.
 const RECURS_WITHIN_MS: i64 = 60_000;
 
@@ -24,7 +26,7 @@ const RECURS_WITHIN_MS: i64 = 60_000;
 pub struct Remark {
     kind: String,
     text: String,
-    time_ms: i64,
+    pub(super) time_ms: i64,
     /// It is 0 for a hint about a lasting state.
     count: u64,
     client_id: Option<String>,
@@ -42,34 +44,14 @@ impl Remark {
         finding: Finding,
         is_refusal: bool,
     ) -> Option<Self> {
-        let recorder = &Diagnostics::of(parts).recorder;
-        let mut deletions = finding.names(Topic).filter_map(|name| recorder.deletion_of(name));
-        if deletions.any(|it| it.wall >= finding.time) {
+        if Diagnostics::of(parts).recorder.is_of_predecessor(&finding, is_refusal) {
             return None;
         }
-        let image = parts.image.borrow().clone();
+        let holds = check(parts, &finding).await;
         let age_ms = parts.clock.wall().0 - finding.time.0;
-        let mut topics = finding.names(Topic);
-        let holds = match &finding.cause {
-            Cause::Event => !finding.is_early_lookup(&image),
-            Cause::Watched => age_ms < WATCH_ENDS_MS,
-            Cause::Uncommitted(partition, offset) => {
-                is_uncommitted(parts, finding.names(Group).next()?, partition, *offset).await
-            }
-            Cause::TooFewInSync(name) => {
-                let partition = image.partition(&name.topic, name.partition)?;
-                let min = config_of(parts, &image, &name.topic)?.min_insync_replicas;
-                partition.isr.len() < partition.replicas.len().min(min.try_into().ok()?)
-            }
-            Cause::TooLarge(size) => {
-                let config = config_of(parts, &image, topics.next()?)?;
-                *size > config.max_message_bytes || *size as u64 > config.segment_bytes
-            }
-            Cause::MissingTopic => topics.all(|name| image.topic(name).is_none()),
-            Cause::ExistingTopics => topics.all(|name| image.topic(name).is_some()),
-        };
         // The other causes also end if a client is corrected, which the broker does not learn.
-        let is_certain = matches!(finding.cause, Cause::Uncommitted(..) | Cause::TooFewInSync(_));
+        let is_certain =
+            matches!(finding.cause, Cause::Uncommitted(..) | Cause::TooFewInSync { .. });
         // These count how often the broker has looked.
         let is_counted = !matches!(finding.cause, Cause::Uncommitted(..) | Cause::Watched);
         let first = |kind| finding.names(kind).next().map(ToString::to_string);
@@ -95,6 +77,58 @@ impl Remark {
     }
 }
 
+/// Ends the hints whose cause has gone, also while no page is open.
+pub(super) async fn check_hints(parts: &BrokerParts) {
+    for hint in Diagnostics::of(parts).recorder.hints(Timestamp(0)) {
+        check(parts, &hint).await;
+    }
+}
+
+/// Returns true if a finding still holds. A hint that does not is ended, so that it cannot come back.
+async fn check(parts: &BrokerParts, finding: &Finding) -> bool {
+    let age_ms = parts.clock.wall().0 - finding.time.0;
+    let holds = holds(parts, finding, age_ms).await == Some(true);
+    if !holds && age_ms >= SETTLES_MS && !matches!(finding.cause, Cause::Event | Cause::Ended) {
+        Diagnostics::of(parts).recorder.end_hint(finding);
+    }
+    holds
+}
+
+/// Returns whether the state that a finding describes is unchanged, or `None` if its subject is gone.
+async fn holds(parts: &BrokerParts, finding: &Finding, age_ms: i64) -> Option<bool> {
+    let image = parts.image.borrow().clone();
+    let (mut topics, group) = (finding.names(Topic), finding.names(Group).next());
+    Some(match &finding.cause {
+        Cause::Event => !finding.is_early_lookup(&image),
+        Cause::Watched => age_ms < WATCH_ENDS_MS,
+        Cause::Uncommitted(name, offsets) => {
+            let log = parts.partitions.get(&name.topic, name.partition).ok()?.offsets();
+            let is_stuck = |commit: Option<i64>| commit.is_none_or(|it| offsets.contains(&it));
+            (log.log_start.0..log.high_watermark.0).contains(offsets.end())
+                && commit_fits(parts, group?, name, is_stuck).await?
+        }
+        Cause::Skipped { partition, offset, is_committed } => {
+            let skips = |commit: Option<i64>| commit.map_or(!is_committed, |it| it >= *offset);
+            commit_fits(parts, group?, partition, skips).await.unwrap_or(!is_committed)
+        }
+        Cause::TooFewInSync { partition: name, in_sync, min } => {
+            let partition = image.partition(&name.topic, name.partition)?;
+            let setting = config_of(parts, &image, &name.topic)?.min_insync_replicas;
+            let required = partition.replicas.len().min(setting.try_into().ok()?);
+            (partition.isr.len(), required) == (*in_sync, *min)
+        }
+        Cause::TooLarge(limit) => {
+            let config = config_of(parts, &image, topics.next()?)?;
+            [config.max_message_bytes as u64, config.segment_bytes].contains(limit)
+        }
+        Cause::TooFewBrokers(brokers) => {
+            image.brokers.len() == *brokers && topics.all(|name| image.topic(name).is_none())
+        }
+        Cause::ExistingTopics => topics.all(|name| image.topic(name).is_some()),
+        Cause::Ended => false,
+    })
+}
+
 /// Returns the latest of each subject with the count of all, the newest first.
 pub(super) fn each_once(mut all: Vec<Remark>) -> Vec<Remark> {
     all.order_by_key(|it| std::cmp::Reverse(it.time_ms));
@@ -114,24 +148,19 @@ fn config_of(parts: &BrokerParts, image: &ClusterImage, topic: &str) -> Option<L
     Some(log_config(&overrides, &parts.config.current()))
 }
 
-/// Returns true also if this node cannot describe the group now.
-async fn is_uncommitted(
+/// Tests a group's offset in a partition. Returns `None` if this node does not have the group, and true
+/// if it cannot describe the group now.
+async fn commit_fits(
     parts: &BrokerParts,
     group: &str,
     name: &TopicPartition,
-    offset: i64,
-) -> bool {
-    let log = parts.partitions.get(&name.topic, name.partition);
-    if !log
-        .is_ok_and(|it| (it.offsets().log_start.0..it.offsets().high_watermark.0).contains(&offset))
-    {
-        return false;
-    }
+    fits: impl FnOnce(Option<i64>) -> bool,
+) -> Option<bool> {
     let state = Box::pin(local::respond(parts, Query::Group(group.to_owned()))).await;
     let name = PartitionName(name.topic.to_string(), name.partition);
     match state.groups.first() {
-        Some(group) => group.commit(&name).is_none_or(|it| it.offset <= offset),
-        None => !state.gaps.is_empty(),
+        Some(group) => Some(fits(group.commit(&name).map(|it| it.offset))),
+        None => (!state.gaps.is_empty()).then_some(true),
     }
 }
 

@@ -91,6 +91,8 @@ pub struct Report {
     pub notices: Vec<(i64, String)>,
     /// The newest first. Those of a topic or a group include its refused requests.
     pub hints: Vec<Remark>,
+    /// When a group with the name in the query was last deleted. Only its coordinator learns that.
+    pub deleted_ms: Option<i64>,
 }
 
 impl Query {
@@ -99,10 +101,10 @@ impl Query {
         &self,
         samples: &VecDeque<Sample>,
         is_visible: impl Fn(&str) -> bool,
-        is_deleted_since: impl Fn(&str, Duration) -> bool,
+        is_deleted_since: impl Fn(&Key, Duration) -> bool,
     ) -> Report {
         let group = self.group.as_deref();
-        // The traffic of a deleted topic counts only for the whole cluster.
+        // The traffic of a deleted topic or group counts only for the whole cluster.
         let is_about_names = self.flows || self.topic.is_some() || group.is_some();
         let mut visible = HashMap::default();
         let mut is_wanted = |((measure, topic, name), _): &&(Key, f64)| {
@@ -120,7 +122,7 @@ impl Query {
         for sample in samples.iter() {
             let mut sums = MEASURES.map(|it| (it != Measure::Lag).then_some(0.0));
             for (key, value) in sample.values.iter().filter(&mut is_wanted) {
-                if is_about_names && is_deleted_since(&key.1, sample.end) {
+                if is_about_names && is_deleted_since(key, sample.end) {
                     continue;
                 }
                 *sums[key.0 as usize].get_or_insert(0.0) += value;
@@ -216,9 +218,18 @@ impl Report {
         }
         let notices = query.group.as_ref().map(|it| recorder.look_at_group(it)).unwrap_or_default();
         let is_visible = |topic: &str| may_describe(ResourceType::Topic, topic);
-        let is_deleted = |topic: &str, time| recorder.is_deleted_since(topic, time);
+        let is_deleted = |key: &Key, time| recorder.is_deleted_since(key, time);
         let report = recorder.with_samples(|samples| query.apply(samples, is_visible, is_deleted));
-        Self { hints, notices, ..report }
+        let deleted = query.group.as_ref().and_then(|it| recorder.group_deleted_at(it));
+        let mut report = Self { hints, notices, deleted_ms: deleted.map(|it| it.0), ..report };
+        report.drop_predecessor();
+        report
+    }
+
+    /// Removes what has happened to an earlier group with the same name.
+    fn drop_predecessor(&mut self) {
+        self.notices.retain(|(time, _)| Some(*time) > self.deleted_ms);
+        self.hints.retain(|it| Some(it.time_ms) > self.deleted_ms);
     }
 
     /// Adds that of another node.
@@ -237,6 +248,8 @@ impl Report {
         self.omitted_flows += other.omitted_flows;
         self.notices.extend(other.notices);
         self.hints.extend(other.hints);
+        self.deleted_ms = self.deleted_ms.max(other.deleted_ms);
+        self.drop_predecessor();
         self.hints = each_once(std::mem::take(&mut self.hints));
     }
 }
@@ -285,6 +298,14 @@ mod tests {
         let topic = of(Query { topic: Some("a".into()), ..Query::default() });
         assert_eq!(topic.series[&RecordsIn], [2.0, 0.0].map(Some));
         assert_eq!(of(Query { flows: true, ..Query::default() }).flows, []);
+    }
+
+    #[test]
+    fn a_former_coordinator_adds_no_notices_of_a_deleted_group() {
+        let notices = |time| vec![(time, String::new())];
+        let mut report = Report { notices: notices(1), ..Report::default() };
+        report.add(Report { notices: notices(3), deleted_ms: Some(2), ..Report::default() });
+        assert_eq!(report.notices, notices(3));
     }
 
     #[test]

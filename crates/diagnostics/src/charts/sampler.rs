@@ -10,7 +10,7 @@ use ottla_system::sys::clock::sleep;
 use ottla_system::sys::hash::HashMap;
 use ottla_types::{SortedMap, SortedSet};
 
-use super::uncommitted;
+use super::{findings, uncommitted};
 use crate::Diagnostics;
 use crate::lag::{Groups, Listed};
 use crate::recorder::samples::{Key, Measure, STEP, Sample};
@@ -81,8 +81,8 @@ pub async fn run(parts: &BrokerParts, leaders: &Broadcast) {
                 *gone.entry(key(Measure::Lag)).or_default() += deleted;
             }
         }
-        // The counters of a topic that was created again begin anew.
-        before.retain(|((_, topic, _), _), _| !recorder.is_deleted_since(topic, start));
+        // The counters of a topic or a group that was created again begin anew.
+        before.retain(|(key, _), _| !recorder.is_deleted_since(key, start));
         for (counter @ (key, _), total) in &totals {
             // Counters begin at 0, but a group can begin anywhere.
             let first = if key.0 == Measure::Reads { *total } else { 0 };
@@ -98,6 +98,7 @@ pub async fn run(parts: &BrokerParts, leaders: &Broadcast) {
         let dormant = of_dormant.len();
         values.extend(of_dormant);
         recorder.add_sample(Sample { start, end, values, dormant, bounds, gone });
+        findings::check_hints(parts).await;
         let took = parts.clock.monotonic().saturating_sub(end);
         pause = STEP.saturating_sub(took).max(took * PAUSE_FACTOR).min(MAX_PAUSE);
         (before, start) = (totals, end);

@@ -138,7 +138,8 @@ pub fn find(history: &Observations, group: &Arc<str>) -> Option<CrashLoop> {
 /// `records` has the first record of each of the loop's starts that the group has still not committed.
 pub fn hint(group: &str, found: &CrashLoop, records: &[(&TopicPartition, i64)]) -> Option<Finding> {
     let ((partition, offset), others) = records.split_first()?;
-    if **partition != found.starts.first()?.partition {
+    let start = found.starts.first()?;
+    if **partition != start.partition {
         return None;
     }
     let named = others.iter().take(MAX_NAMED).map(|(name, at)| format!("offset {at} of {name}"));
@@ -163,7 +164,7 @@ pub fn hint(group: &str, found: &CrashLoop, records: &[(&TopicPartition, i64)]) 
         offset.saturating_add(1),
     );
     let hint = Finding::new("crash-loop", Some(&found.client_id), text)
-        .caused_by(Cause::Uncommitted((*partition).clone(), *offset));
+        .caused_by(Cause::Uncommitted((*partition).clone(), start.offset.0..=*offset));
     let topics = records.iter().take(1 + MAX_NAMED).map(|it| &it.0.topic);
     let hint = topics.fold(hint, |hint, topic| hint.about(ResourceType::Topic, topic));
     Some(hint.about(ResourceType::Group, &cut(group).into()))

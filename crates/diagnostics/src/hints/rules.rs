@@ -201,7 +201,10 @@ impl Past<'_> {
             ),
             _ => return None,
         };
-        let hint = of_client(kind, &client.id, &rest).only_on_request(committed.is_some());
+        let is_committed = committed.is_some();
+        let cause = Cause::Skipped { partition: partition.clone(), offset: offset.0, is_committed };
+        let hint =
+            of_client(kind, &client.id, &rest).only_on_request(is_committed).caused_by(cause);
         Some(hint.about(Topic, &partition.topic).about(Group, group))
     }
 
@@ -411,7 +414,7 @@ fn batch_too_large(
          records or batches (batch.size).",
         Quoted(topic)
     );
-    of_client("too-large", &client.id, &rest).caused_by(Cause::TooLarge(size)).about(Topic, topic)
+    of_client("too-large", &client.id, &rest).caused_by(Cause::TooLarge(max)).about(Topic, topic)
 }
 
 fn too_few_brokers(
@@ -431,7 +434,7 @@ fn too_few_brokers(
             .map_or_else(|| "its replication factor".to_owned(), |it| format!("the broker's {it}"))
     );
     of_client("replication-factor", &client.id, &rest)
-        .caused_by(Cause::MissingTopic)
+        .caused_by(Cause::TooFewBrokers(brokers))
         .about(Topic, topic)
 }
 
@@ -463,7 +466,7 @@ fn too_few_in_sync(
          --add-config min.insync.replicas={in_sync}"
     );
     of_client("min-isr", &client.id, &rest)
-        .caused_by(Cause::TooFewInSync(partition.clone()))
+        .caused_by(Cause::TooFewInSync { partition: partition.clone(), in_sync, min })
         .about(Topic, &partition.topic)
 }
 

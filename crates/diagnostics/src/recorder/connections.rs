@@ -259,6 +259,20 @@ impl Recorder {
         closed.extract_if(first.., |it| !it.1.is_for_reports).for_each(drop);
         taken
     }
+
+    /// Keeps what clients have written to these topics out of the next sample.
+    pub(super) fn discard_unsampled_writes(&self, is_deleted: impl Fn(&str) -> bool) {
+        let since = self.with_samples(|all| all.front().map_or(Duration::ZERO, |it| it.end));
+        let Connections { open, closed, .. } = &*self.connections.lock();
+        let first = closed.partition_point(|it| it.0 < since);
+        for connection in open.values().chain(closed[first..].iter().map(|it| &it.1)) {
+            for ((topic, _), _, writes) in connection.traffic.lock().writes.iter_mut() {
+                if is_deleted(topic) {
+                    writes.unsampled = 0;
+                }
+            }
+        }
+    }
 }
 
 impl Session {

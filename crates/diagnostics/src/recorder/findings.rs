@@ -1,6 +1,7 @@
 //! Hints and refusals as users get them, and the list of the latest.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,16 +48,20 @@ pub enum Cause {
     Event,
     /// The finding is reported again every second or so, as long as it holds.
     Watched,
-    /// Its group has not got past the record at this offset.
-    Uncommitted(TopicPartition, i64),
-    /// This partition has fewer replicas in sync than its topic requires.
-    TooFewInSync(TopicPartition),
-    /// Its topic takes no batch of this size.
-    TooLarge(usize),
-    /// Its topic does not exist.
-    MissingTopic,
+    /// Its group is still among these offsets, the last of which is the record that it does not commit.
+    Uncommitted(TopicPartition, RangeInclusive<i64>),
+    /// Its group has not gone back before this offset, where it began with or without a commit.
+    Skipped { partition: TopicPartition, offset: i64, is_committed: bool },
+    /// This partition has these numbers of replicas in sync, and of replicas that it requires.
+    TooFewInSync { partition: TopicPartition, in_sync: usize, min: usize },
+    /// Its topic has this limit for the size of a batch.
+    TooLarge(u64),
+    /// Its topic does not exist, and the cluster has this number of brokers.
+    TooFewBrokers(usize),
     /// All of its topics exist.
     ExistingTopics,
+    /// Its cause has gone. If the same state returns, that says nothing about the client.
+    Ended,
 }
 
 impl Finding {
@@ -162,6 +167,15 @@ impl Recorder {
             HINT_LASTS,
             Finding::has_same_subject,
         )
+    }
+
+    /// Notes that the cause of a hint has gone, unless the hint has recurred since it was read.
+    pub fn end_hint(&self, hint: &Finding) {
+        let hints = &mut self.findings.lock().hints;
+        let is_same = |it: &Finding| it.time == hint.time && it.has_same_subject(hint);
+        if let Some((_, listed)) = hints.iter_mut().find(|it| is_same(&it.1)) {
+            listed.cause = Cause::Ended;
+        }
     }
 
     pub fn add_refusal(&self, refusal: Finding) {

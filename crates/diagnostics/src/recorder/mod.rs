@@ -11,6 +11,7 @@
 
 mod budget;
 mod connections;
+mod deletions;
 mod findings;
 mod groups;
 pub mod observations;
@@ -31,6 +32,7 @@ use parking_lot::Mutex;
 use self::budget::{Budget, Eviction, IN_USE, Keep};
 use self::connections::Connections;
 pub use self::connections::{Blocked, Reads, Session};
+use self::deletions::Deletions;
 use self::findings::Findings;
 pub use self::findings::{Cause, Finding};
 use self::groups::Groups;
@@ -38,7 +40,6 @@ use self::observations::Observations;
 use self::requests::Requests;
 use self::samples::Samples;
 use self::table::Table;
-use self::topics::Deletion;
 
 /// In bytes.
 pub const BUDGET: usize = 12 << 20;
@@ -57,7 +58,7 @@ pub struct Recorder {
     findings: Mutex<Findings>,
     samples: Mutex<Samples>,
     auto_created: Mutex<Table<Arc<str>, Timestamp>>,
-    deleted: Mutex<Table<Arc<str>, Deletion>>,
+    deletions: Mutex<Deletions>,
 }
 
 impl Recorder {
@@ -74,7 +75,7 @@ impl Recorder {
             findings: Mutex::default(),
             samples: Mutex::default(),
             auto_created: Mutex::default(),
-            deleted: Mutex::default(),
+            deletions: Mutex::default(),
         })
     }
 
@@ -123,6 +124,6 @@ impl Recorder {
         self.findings.lock().retain(keep);
         self.samples.lock().retain(keep);
         self.auto_created.lock().retain(&mut |used, bytes| keep(used + IN_USE, bytes));
-        self.deleted.lock().retain(&mut |used, bytes| keep(used + IN_USE, bytes));
+        self.deletions.lock().retain(keep);
     }
 }

@@ -24,6 +24,11 @@ impl<K: Eq + Hash + Weigh, V: Weigh> Table<K, V> {
         self.0.get(key).map(|it| &it.1)
     }
 
+    /// For a change that adds no bytes, and is no use.
+    pub fn get_mut(&mut self, key: &(impl Hash + Equivalent<K> + ?Sized)) -> Option<&mut V> {
+        self.0.get_mut(key).map(|it| &mut it.1)
+    }
+
     #[inline]
     pub fn key_at(&self, index: usize) -> Option<&K> {
         Some(self.0.get_index(index)?.0)

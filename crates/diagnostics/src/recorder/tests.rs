@@ -50,7 +50,7 @@ fn sample(recorder: &Recorder, name: &Arc<str>, count: usize) {
 }
 
 /// Each adds an entry with this name.
-const KINDS: [fn(&Session, &Arc<str>); 13] = [
+const KINDS: [fn(&Session, &Arc<str>); 14] = [
     |it, name| it.write(name, "app", 1, it.recorder.clock.monotonic()),
     |it, name| _ = it.read(&TopicPartition::new(&**name, 0), None),
     |it, name| it.offset_fetch(name, &TopicPartition::new(&**name, 0)),
@@ -60,6 +60,7 @@ const KINDS: [fn(&Session, &Arc<str>); 13] = [
     |it, name| it.recorder.add_notice(name, name.repeat(50)),
     |it, name| it.recorder.add_refusal(Finding::new("kind", None, name.repeat(200))),
     |it, name| it.recorder.add_auto_created(name),
+    |it, name| it.recorder.add_deleted_group(name),
     |it, name| it.recorder.await_retry(name, name),
     |it, name| sample(&it.recorder, name, 400),
     |it, _| list_request(&it.recorder, it.id),

@@ -16,7 +16,7 @@ use self::command::{
 };
 pub use self::store::Offsets;
 use self::store::tombstone;
-use super::command::Answer;
+use super::command::{Answer, Effect, GroupEvent};
 use super::kind::Group;
 use super::records::{CommittedOffset, GroupRecord};
 use super::{GroupMachine, Out, Slot};
@@ -169,6 +169,7 @@ impl GroupMachine {
             out.records.extend(records);
             if all && group.expires() {
                 out.records.extend(group.tombstones(id));
+                out.effects.push(Effect::Report(id.clone(), GroupEvent::Deleted));
             }
         }
     }
