@@ -5,7 +5,9 @@ Each page must follow the broker without a reload, and say nothing that has stop
 import argparse
 import base64
 import json
+import subprocess
 import tempfile
+import time
 import urllib.request
 from contextlib import closing
 from pathlib import Path
@@ -16,14 +18,16 @@ from checks.web.view_overview import Visit
 from rig import live_groups, software, wire
 from rig.broker import free_ports
 from rig.browser import ESCAPE, Browser, Page, wait
+from rig.messages import Client, Messages
 from rig.seeds import serving, tool
-from rig.steps import refute, require, run_steps, select_steps
+from rig.steps import refute, require, run_steps, select_steps, until
 from rig.terminal import local_broker
 from rig.values import same
 from rig.view_records import post
 
 VALUES = ".records .value"
 HINTS = "[aria-label=Hints] b"
+TRANSACTIONAL = 16  # an attribute of a batch
 options = view_overview.options
 
 
@@ -57,6 +61,17 @@ def a_long_list_of_records_says_what_it_lacks(visit: Visit) -> None:
         refute("was added", visit.browser.text())
 
 
+def a_long_list_says_that_its_topic_was_compacted(visit: Visit) -> None:
+    with own_broker(visit, "ottla.faults.enable=true") as (page, broker):
+        post(page.address, "create-topic", name="latest", settings="cleanup.policy=compact")
+        wait("the topic", lambda: post(page.address, "produce", name="latest", key="k", value="v\n" * 70, lines="true")[0] == 200)
+        page.go("topics/latest", "50 records")
+        tool(broker.binary, "faults", "--url", page.address, "run-compaction", "latest")
+        page.see("compaction may have removed some of these records")
+        page.use("Read again")
+        page.see("1 record.")
+
+
 def the_focus_stays_with_its_row(visit: Visit) -> None:
     visit.broker.run("topics create row-z")
     visit.go("topics?filter=row-", "row-z")
@@ -85,6 +100,39 @@ def a_topic_has_nothing_of_its_predecessor(visit: Visit) -> None:
     visit.broker.run("topics create reborn --config max.message.bytes=1000 --config retention.ms=-1 --config retention.bytes=1GB")
     visit.see("Retention 1 GB per partition")
     refute("MESSAGE_TOO_LARGE", visit.browser.text())
+
+
+def a_topic_has_no_writers_and_refusals_from_before_its_creation(visit: Visit) -> None:
+    visit.broker.run("topics create renewed --partitions 1")
+    visit.broker.run("console-producer --topic renewed --command-property client.id=earlier", "v\n")
+    visit.broker.run("topics delete renewed")
+    with closing(wire.Connection(visit.broker.address)) as connection:
+        connection.call(wire.produce("renewed", {0: wire.batch([b"v"])}))
+    require("renewed" in visit.broker.run("hints").stdout, "the write was not refused")
+    visit.broker.run("topics create renewed --partitions 1")
+    visit.broker.run("console-producer --topic renewed --command-property client.id=later", "v\n")
+    visit.go("flow?filter=renewed", "later writes renewed")
+    refute("earlier", visit.browser.text())
+    visit.go("topics/renewed", "1 record")
+    same(visit.texts(HINTS), [])
+
+
+def a_group_has_nothing_of_its_predecessor(visit: Visit) -> None:
+    visit.broker.run("produce handed-on", "a\nb\n")
+    visit.broker.run("groups reset-offsets heirs --create --topic handed-on --to-earliest --execute")
+    groups = live_groups.LiveGroups(visit.broker.address, "ancestor")
+    with closing(groups.client):
+        groups.join_consumer_group("heirs", "first", "handed-on")
+        groups.client.call("DeleteGroups", 2, GroupsNames=["heirs"])
+        visit.go("groups/heirs/rebalances", "ancestor", "NON_EMPTY_GROUP")
+        groups.leave("ConsumerGroupHeartbeat", "heirs", "first")
+    visit.go("flow?filter=heirs", "heirs reads handed-on")
+    visit.broker.run("groups delete heirs")
+    visit.go("flow?filter=heirs", "Records per second")
+    refute("heirs reads", " ".join(visit.browser.text().split()))
+    visit.broker.run("groups reset-offsets heirs --create --topic handed-on --to-latest --execute")
+    visit.go("groups/heirs/rebalances", "No recent rebalances.")
+    same(visit.texts(HINTS), [])
 
 
 def an_open_record_follows_the_right_to_write(visit: Visit) -> None:
@@ -158,6 +206,36 @@ def a_live_tail_follows_a_transaction_to_its_end(visit: Visit) -> None:
     visit.expect(".records .badge", [])
 
 
+def a_mark_does_not_wait_for_an_earlier_transaction(visit: Visit) -> None:
+    visit.broker.run("topics create mixed --partitions 1")
+    visit.go("topics/mixed?from=end", "Waiting for new records")
+    with closing(Client(Messages(software.jars(*software.KAFKA_COORDINATES)), visit.broker.address)) as client:
+        def succeed(api: str, **values: object) -> dict:
+            response = {}
+
+            def has_no_error() -> bool:
+                response.update(client.call(api, 3, **values))
+                return str(response).count("ErrorCode': ") == str(response).count("ErrorCode': 0")
+
+            until(f"{api} succeeds", has_no_error)
+            return response
+
+        def begin(name: str) -> dict:
+            succeed("FindCoordinator", Key=name, KeyType=1)
+            given = succeed("InitProducerId", TransactionalId=name, TransactionTimeoutMs=600_000)
+            producer = {"TransactionalId": name, "ProducerId": given["ProducerId"], "ProducerEpoch": given["ProducerEpoch"]}
+            succeed("AddPartitionsToTxn", **{f"V3AndBelow{key}": value for key, value in producer.items()}, V3AndBelowTopics=[{"Name": "mixed", "Partitions": [0]}])
+            batch = wire.batch([name.encode()] * 2, producer=(given["ProducerId"], given["ProducerEpoch"], 0), attributes=TRANSACTIONAL)
+            client.connection.call(wire.produce("mixed", {0: batch}, transactional_id=name))
+            return producer
+
+        first, second, third = map(begin, ["1st", "2nd", "3rd"])
+        visit.expect(".records .badge", ["open"] * 6)
+        for producer, commits, marks in (third, False, ["aborted"] * 2 + ["open"] * 4), (second, True, ["aborted"] * 2 + ["open"] * 2), (first, True, ["aborted"] * 2):
+            succeed("EndTxn", Committed=commits, **producer)
+            visit.expect(".records .badge", marks)
+
+
 def see_a_held_request(page: Page, binary: Path, control: str, address: str) -> None:
     rule = json.dumps({"api": "ApiVersions", "effect": "hold", "client_id": "held"}).encode()
     urllib.request.urlopen(urllib.request.Request(f"{control}/faults/rules", rule, {"Content-Type": "application/json"}), timeout=60).close()
@@ -202,6 +280,30 @@ def the_hint_to_skip_a_record_ends_with_the_skip(visit: Visit) -> None:
     visit.act("Reset offsets", to="offset", offset="2")
     visit.see("Lag 1 Type")
     wait("that the hint has gone", lambda: "To skip it" not in visit.browser.text())
+    visit.act("Reset offsets", to="earliest")
+    visit.see("Lag 3 Type")
+    refute("To skip it", visit.browser.text())
+
+
+def a_hint_ends_with_the_state_that_it_describes(visit: Visit) -> None:
+    visit.broker.run("topics create stated --partitions 1 --config max.message.bytes=1000")
+    visit.broker.run("produce stated", "v\n")
+    visit.broker.run("groups reset-offsets finished --create --topic stated --to-latest --execute")
+    visit.broker.run("console-producer --topic stated", "x" * 3000)
+    with subprocess.Popen(["kcat", "-q", "-b", visit.broker.address, "-G", "finished", "stated"]) as consumer:
+        try:
+            visit.go("topics/stated", "max.message.bytes is 1000", "has committed offset 1 already")
+        finally:
+            consumer.terminate()
+    visit.broker.run("topics alter stated --config max.message.bytes=2000")
+    visit.broker.run("groups reset-offsets finished --topic stated --to-earliest --execute")
+    visit.expect(HINTS, ["Refused:"])
+    # A hint does not end for good in its first second.
+    time.sleep(1)
+    visit.go("topics/stated", "Refused:")
+    visit.broker.run("groups reset-offsets finished --topic stated --to-latest --execute")
+    visit.go("topics/stated", "Refused:")
+    same(visit.texts(HINTS), ["Refused:"])
 
 
 def a_topic_shows_its_refused_requests(visit: Visit) -> None:
@@ -299,6 +401,21 @@ def a_user_links_to_the_acls_that_apply(visit: Visit) -> None:
         page.expect("td:first-child", ["User:*", "User:shop"])
         page.use("Show all")
         page.expect("td:first-child", ["User:*", "User:shop", "User:shop2"])
+
+
+def records_appear_when_the_right_is_granted(visit: Visit) -> None:
+    with secured_broker(visit) as page:
+        def allow(operation: str) -> None:
+            post(page.address, "create-acl", ADMIN, principal="User:bob", host="*", permission="ALLOW", operation=operation, resource="TOPIC", pattern="LITERAL", name="t")
+
+        post(page.address, "create-topic", ADMIN, name="t")
+        wait("the topic", lambda: post(page.address, "produce", ADMIN, name="t", value="v")[0] == 200)
+        allow("DESCRIBE")
+        log_in(page, "topics/t", "bob:b")
+        page.see("lacks the right Read")
+        allow("READ")
+        page.expect(VALUES, ["v"])
+        refute("lacks the right", page.browser.text())
 
 
 def names_that_cannot_work_are_refused(visit: Visit) -> None:
@@ -446,6 +563,49 @@ def a_search_finds_short_records_once_the_registry_is_back(visit: Visit) -> None
         page.expect(VALUES, ['{"a":10000}'])
 
 
+def a_filter_misses_no_record_while_the_registry_fails(visit: Visit) -> None:
+    with external_registry(visit) as (page, registry):
+        def write() -> bool:
+            record = json.dumps({"value": {"base64": base64.b64encode(b"\0\0\0\0\x01\x0e").decode()}})
+            return post(page.address, "produce", name="far", record=record, raw="true", anyway="true")[0] == 200
+
+        post(page.address, "create-topic", name="far")
+        wait("the topic", write)
+        page.go("topics/far?from=end&field=a%3D7", "Waiting for new records")
+        write()
+        page.see("1 record, searched 1.")
+        registry.behavior = 500
+        write()
+        page.see("searched only as bytes")
+        registry.behavior = 200
+        page.see("2 records, searched 2.")
+        refute("only as bytes", page.browser.text())
+        registry.behavior = 500
+        for label in "Export", "Resend all":
+            page.go("topics/far?field=a%3D7", "searched only as bytes")
+            page.use(label)
+            page.see("The filter needs the schema registry: Not today")
+        # The registry can also fail after the preview.
+        step = {"name": "far", "topic": "far", "ranges": "0:0:3", "anyway": "true"}
+        same(post(page.address, "resend", field="a=7", **step)[0], 502)
+        same(post(page.address, "resend", header="kind=other", **step)[1]["count"], 0)
+
+
+def records_are_decoded_once_their_schema_is_registered(visit: Visit) -> None:
+    def register(subject: str) -> int:
+        _, response = post(visit.address, "register-schema", name=subject, schema=json.dumps({"schema": schema(subject)}))
+        return int(response["id"])
+
+    last = register("early")
+    for field, query, text in ("b", "", "not decoded"), ("c", "?field=c%3D7", "searched only as bytes"):
+        last += 1
+        visit.broker.run(f"produce early-{field} --json --raw value", json.dumps({"value": {"base64": base64.b64encode(b"\0" + last.to_bytes(4) + b"\x0e").decode()}}))
+        visit.go(f"topics/early-{field}{query}", text)
+        refute("has a field named", visit.browser.text())
+        same(register(field), last)
+        visit.expect(VALUES, [f'{{"{field}":7}}'])
+
+
 STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_what_it_lacks, schemas_and_security_follow_other_clients,
          a_live_tail_keeps_its_records_for_a_filter, faults_list_a_held_request, faults_list_a_request_that_another_node_holds,
          faults_say_which_requests_were_dropped, the_hint_to_skip_a_record_ends_with_the_skip, a_topic_shows_its_refused_requests,
@@ -455,7 +615,10 @@ STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_
          a_user_links_to_the_acls_that_apply, names_that_cannot_work_are_refused, the_focus_stays_with_its_row,
          a_search_finds_short_records_once_the_registry_is_back, a_write_is_in_doubt_only_if_it_can_be_stored,
          the_focus_stays_among_rows_that_begin_alike, a_topic_has_nothing_of_its_predecessor, an_open_record_follows_the_right_to_write,
-         only_settings_that_can_change_offer_it, a_broker_that_is_gone_is_not_waited_for, a_live_tail_follows_a_transaction_to_its_end]
+         only_settings_that_can_change_offer_it, a_broker_that_is_gone_is_not_waited_for, a_live_tail_follows_a_transaction_to_its_end,
+         a_topic_has_no_writers_and_refusals_from_before_its_creation, a_group_has_nothing_of_its_predecessor, a_mark_does_not_wait_for_an_earlier_transaction,
+         a_long_list_says_that_its_topic_was_compacted, a_hint_ends_with_the_state_that_it_describes, records_appear_when_the_right_is_granted,
+         records_are_decoded_once_their_schema_is_registered, a_filter_misses_no_record_while_the_registry_fails]
 
 
 def run(arguments: argparse.Namespace) -> tuple[int, ...]:

@@ -163,7 +163,7 @@ pub fn search(source: &mut Source<'_>, fields: &str) -> Result<Page, Refusal> {
         left,
         offline,
         undecoded,
-        outage,
+        outage: outage.is_some(),
         condition: filter.condition(),
         unseen: filter.unseen(),
         mismatch: filter.type_mismatch(),
@@ -294,7 +294,7 @@ impl<'r, 's> Reader<'r, 's> {
             clock,
             room,
             undecoded: None,
-            outage: false,
+            outage: None,
             attempts: Default::default(),
         };
         Ok(Self { source, ranges, rows, times: None })
@@ -387,6 +387,9 @@ impl<'r, 's> Reader<'r, 's> {
             }
             for row in rows.iter_mut().skip(before) {
                 row.transaction = statuses.get(&header.base_offset.0).copied();
+                if let Some(Status::Open(start)) = row.transaction {
+                    row.transaction_start = Some(start);
+                }
             }
             reached = match rows.last() {
                 Some(last) if rows.len() >= most && last.error.is_none() => last.offset + 1,

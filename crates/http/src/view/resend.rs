@@ -93,7 +93,10 @@ pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
     };
     let (filter, query) = (parsed(fields)?, parsed(fields)?);
     let rows = &mut Reader::new(source, &form.topic, &filter, &query, 0)?.rows;
-    respond(CopyPlan::new(from, to, options, rows)?.run(rows))
+    // The plan of a step reads all of its records.
+    let plan = CopyPlan::new(from, to, options, rows)?;
+    rows.require_all_matches()?;
+    respond(plan.run(rows))
 }
 
 fn parse_ranges(text: &str, partitions: i32) -> Option<Ranges> {

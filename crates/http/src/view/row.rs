@@ -99,6 +99,9 @@ pub struct Row {
     pub error: Option<String>,
     /// What became of its transaction, if it has one.
     pub transaction: Option<Status>,
+    /// The first offset of its transaction, while that is open. The page asks once for all its records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transaction_start: Option<i64>,
 }
 
 /// A key or value, or its first part.
@@ -192,8 +195,8 @@ pub struct RowMaker<'q, 's> {
     pub room: usize,
     /// Why a record that names a schema was filtered only by its bytes.
     pub undecoded: Option<String>,
-    /// True if a record that did not match was searched as bytes because the registry has failed.
-    pub outage: bool,
+    /// How the registry has failed, if a record that did not match was searched as bytes because of that.
+    pub outage: Option<String>,
     /// How the registry has fared with the key and the value that the filter has read last.
     pub attempts: [Attempt; 2],
 }
@@ -293,12 +296,24 @@ impl RowMaker<'_, '_> {
         {
             return Some([key, value]);
         }
-        self.outage |=
-            [&key, &value].iter().any(|it| it.schema.as_ref().is_some_and(|it| it.outage));
+        for (part, content) in [(Part::Key, &key), (Part::Value, &value)] {
+            if let Some(FieldSchema { outage: true, error, .. }) = &content.schema
+                && self.filter.reads(part)
+            {
+                self.outage.clone_from(error);
+            }
+        }
         if self.undecoded.is_none() {
             self.undecoded = [key, value].into_iter().find_map(|it| it.schema?.error);
         }
         None
+    }
+
+    /// Refuses to act on the matches if a failure of the registry may have hidden some.
+    pub fn require_all_matches(&self) -> Result<(), Refusal> {
+        let Some(error) = &self.outage else { return Ok(()) };
+        let reason = format!("The filter needs the schema registry: {error}.");
+        Err(Refusal::new(StatusCode::BAD_GATEWAY, reason))
     }
 
     pub fn matches(&mut self, record: &Record<'_>) -> bool {

@@ -148,6 +148,7 @@ pub fn scan(
             break;
         }
     }
+    reader.rows.require_all_matches()?;
     step.condition = reader.rows.filter.condition();
     step.undecoded = reader.rows.undecoded;
     Ok(step)

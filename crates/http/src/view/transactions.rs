@@ -15,7 +15,8 @@ use serde::Serialize;
 pub enum Status {
     Committed,
     Aborted,
-    Open,
+    /// It begins at this offset.
+    Open(#[serde(skip)] i64),
     /// It has ended, but the broker tells how only when an earlier one has ended, too.
     Unknown,
 }
@@ -63,8 +64,9 @@ pub fn statuses(
     for (id, offsets) in undecided {
         let producer = producers.iter().find(|producer| producer.producer_id == id);
         let start = producer.map_or(-1, |producer| producer.current_txn_start_offset);
-        let status =
-            |offset| if (0..=offset).contains(&start) { Status::Open } else { Status::Unknown };
+        let status = |offset| {
+            if (0..=offset).contains(&start) { Status::Open(start) } else { Status::Unknown }
+        };
         statuses.extend(offsets.into_iter().map(|offset| (offset, status(offset))));
     }
     Ok(statuses)

@@ -7,13 +7,15 @@ import { copyText, isCut, line, shown, textOf, whole } from './fields.js';
 import { deleteKey, sendAgain } from './produce.js';
 import { reloadRecords } from './records.js';
 import { formatName, versionLink } from './schemas.js';
-import { FILTERS, LISTED_PARTITIONS } from './selection.js';
+import { FILTERS, LISTED_PARTITIONS, bytesNote } from './selection.js';
 import { headings, sorted } from './tables.js';
 import { ZONE, count, number, shortTime, sum, time } from './values.js';
 
 export const ENOUGH = 50; // records to search for at first
 const MOST = 1000; // records that stay on the page while new ones arrive
 const CHEAP_SEARCH = 10000; // offsets that a filter goes through again without being asked to
+const SEARCH_LASTS = 10000; // ms until a search that could not decode all records is repeated
+const SCHEMAS_AT_A_TIME = 3; // missing schemas to ask for at each refresh
 export const MAX_COLUMNS = 12;
 // Records that a consumer with read_committed does not get, or not yet.
 /** @type {Values} */
@@ -29,6 +31,7 @@ export class RecordList {
   searched = 0;
   undecoded = '';
   outage = false; // a failure of the registry may have hidden matches
+  readAt = performance.now();
   isRepairing = false;
   isWritable = session.overview?.writable; // when the rows were drawn
   /** @type {string} */
@@ -44,6 +47,9 @@ export class RecordList {
   // Where a live tail has begun, in the same form.
   /** @type {string} */
   start;
+  // A live tail as it was before the registry failed.
+  /** @type {Pick<RecordList, 'next' | 'rows' | 'searched' | 'undecoded' | 'unseen'>} */
+  beforeOutage;
   caughtUp = Promise.withResolvers();
   // The list that is being read to replace the rows of this one.
   /** @type {RecordList} */
@@ -112,22 +118,57 @@ export class RecordList {
   async repair() {
     if (this.isRepairing) return;
     this.isRepairing = true;
-    await this.reload(this.rows, awaitsRegistry);
-    for (const rows of Map.groupBy(this.rows, row => row.record.partition).values()) {
-      await this.reload(rows.toSorted((a, b) => a.record.offset - b.record.offset), awaitsTransaction);
-    }
+    await this.decodeAgain().catch(() => {});
+    await this.searchAgain().catch(() => {});
+    const undecided = this.rows.filter(row => awaitsTransaction(row.record)).sort((a, b) => a.record.offset - b.record.offset);
+    for (const rows of Map.groupBy(undecided, row => row.record.partition).values()) await this.followTransactions(rows).catch(() => {});
     this.isRepairing = false;
   }
 
-  // The first row that still waits ends the attempt.
-  /** @type {(rows: RecordRow[], waits: (record: TopicRecord) => boolean) => Promise<void>} */
-  async reload(rows, waits) {
-    for (const row of rows.filter(one => waits(one.record))) {
-      const before = row.record;
-      await this.load(row).catch(() => {});
-      const stillWaits = waits(row.record);
-      if (!stillWaits || row.record.transaction !== before.transaction) this.draw(row);
-      if (stillWaits) break;
+  // A registry can come back, or get a schema that it lacked. Bytes can look like any number of schema ids, so these take turns.
+  async decodeAgain() {
+    const waiting = Map.groupBy(this.rows.filter(row => missingSchemas(row.record)), row => missingSchemas(row.record));
+    for (const rows of [...waiting.values()].sort((a, b) => (a[0].askedAt ?? 0) - (b[0].askedAt ?? 0)).slice(0, SCHEMAS_AT_A_TIME)) {
+      for (const row of rows) {
+        const before = schemaErrors(row.record);
+        row.askedAt = performance.now();
+        await this.load(row);
+        const hasChanged = schemaErrors(row.record) !== before;
+        if (hasChanged) this.draw(row);
+        // Each further request could wait for the registry's timeout.
+        if (hasOutage(row.record)) return;
+        if (!hasChanged) break;
+      }
+    }
+  }
+
+  // Once the registry is back, a live tail goes on from where it may have missed a match.
+  async searchAgain() {
+    const before = this.beforeOutage;
+    const isRunning = () => !this.reading.signal.aborted;
+    if (!before || !isRunning()) return;
+    const { outage } = await getOnce('records', { ...this.form, ...this.asked, next: before.next });
+    if (outage || !isRunning()) return;
+    const rows = this.rows.filter(row => before.rows.includes(row));
+    this.rows.filter(row => !rows.includes(row)).forEach(row => row.node.remove());
+    Object.assign(this, { ...before, rows, outage, beforeOutage: undefined });
+    this.read();
+  }
+
+  // Gets rows of one partition, in their order. Transactions end in any order, so the last record of each is read.
+  /** @type {(rows: RecordRow[]) => Promise<void>} */
+  async followTransactions(rows) {
+    // An outcome that is unknown waits for an earlier transaction, and so do the unknown ones after it.
+    let isHeldBack = false;
+    for (const same of Map.groupBy(rows, ({ record }) => record.transaction_start ?? record.offset).values()) {
+      const { partition, offset, transaction: before } = same.at(-1).record;
+      if (isHeldBack && before === 'unknown') continue;
+      const { transaction } = await getOnce('record', { topic: this.form.topic, partition, offset });
+      isHeldBack ||= transaction === 'unknown';
+      for (const row of same.filter(one => one.record.transaction !== transaction)) {
+        row.record.transaction = transaction;
+        this.draw(row);
+      }
     }
   }
 
@@ -142,9 +183,13 @@ export class RecordList {
     const isCheap = !this.isFiltered || sum(now, one => one.end - one.start) <= CHEAP_SEARCH;
     const isBackOnline = this.page?.offline.some(index => this.state.partitions[index]?.end != null);
     const follows = Boolean(this.asked.offset) || isShort && isCheap || isBackOnline;
-    if (follows && (old !== recent || isBackOnline || this.outage) && this.reading.signal.aborted && !this.successor) this.readAgain();
-    this.news.hidden = follows || !added;
-    update(this.news, this.news.hidden ? [] : [quiet(`${count(added, 'offset was', 'offsets were')} added since this list was read.`), button('Read again', reloadRecords)]);
+    const mayFindMore = this.outage || this.undecoded && performance.now() > this.readAt + SEARCH_LASTS;
+    if (follows && (old !== recent || isBackOnline || mayFindMore) && this.reading.signal.aborted && !this.successor) this.readAgain();
+    // Rows before the start are removed at once, but only reading tells which records compaction has removed.
+    const hasShrunk = then.some((one, at) => now[at]?.start === one.start && now[at].size !== null && now[at].size < one.size);
+    this.news.hidden = follows || !added && !hasShrunk;
+    update(this.news, this.news.hidden ? [] : [quiet(added > 0 && `${count(added, 'offset was', 'offsets were')} added since this list was read. `,
+      hasShrunk && 'The topic has become smaller, so compaction may have removed some of these records.'), button('Read again', reloadRecords)]);
   }
 
   // Rows that are still the same stay as they are, and so do all if the broker fails.
@@ -163,23 +208,31 @@ export class RecordList {
       return row && row.record.transaction === record.transaction ? row : this.rowOf(record, isOpen);
     });
     this.rows.filter(row => !rows.includes(row)).forEach(row => row.node.remove());
-    const { basis, next, page, searched, undecoded, outage, unseen } = fresh;
-    Object.assign(this, { rows, basis, next, page, searched, undecoded, outage, unseen });
+    const { basis, next, page, searched, undecoded, outage, unseen, readAt } = fresh;
+    Object.assign(this, { rows, basis, next, page, searched, undecoded, outage, unseen, readAt });
     this.arrange();
     this.report();
   }
 
   // Requests pages until there is enough to look at, or all the time if new records are awaited.
   async read() {
+    this.reading?.abort();
     const { signal } = this.reading = new AbortController();
     const enough = Math.max(ENOUGH, 2 * this.rows.length);
-    this.failure = undefined;
     this.isInterrupted = false;
+    // A failure stays on the page until the broker has responded, so that nothing flickers while the request is repeated.
+    /** @type {typeof get} */
+    const request = async (route, query) => {
+      const response = await get(route, query, signal);
+      this.failure = undefined;
+      return response;
+    };
     try {
-      if (this.asked.offset) this.add([await get('record', { ...this.form, ...this.asked }, signal)], true);
+      if (this.asked.offset) this.add([await request('record', { ...this.form, ...this.asked })], true);
       else do {
         this.report();
-        this.page = await get('records', { ...this.form, ...this.asked, next: this.next }, signal);
+        this.page = await request('records', { ...this.form, ...this.asked, next: this.next });
+        if (this.isLive && this.page.outage) this.beforeOutage ??= { next: this.next, rows: this.rows, searched: this.searched, undecoded: this.undecoded, unseen: this.unseen };
         this.next = this.page.next;
         this.start ??= this.next;
         this.searched += this.page.searched;
@@ -195,7 +248,8 @@ export class RecordList {
     } catch (error) {
       if (!signal.aborted) {
         this.failure = explain(error);
-        this.isInterrupted = isTemporary(error) || this.isLive && ![400, 403].includes(error.status);
+        // A right can be granted at any time.
+        this.isInterrupted = isTemporary(error) || error.status === 403 || this.isLive && error.status !== 400;
       }
     }
     this.caughtUp.resolve();
@@ -206,7 +260,7 @@ export class RecordList {
 
   report() {
     const { more, left = 0, offline = [], condition, mismatch } = this.page ?? {};
-    const isBusy = !this.reading.signal.aborted;
+    const isBusy = !this.reading.signal.aborted && !this.failure;
     const { isFiltered } = this;
     const found = this.rows.length ? count(this.rows.length, 'record') : isBusy || more ? 'Nothing found yet' : offline.length ? 'Nothing found'
       : isFiltered ? 'No record matches' : 'No records';
@@ -214,6 +268,7 @@ export class RecordList {
     const searched = isFiltered ? `, searched ${number(this.searched)}${left ? ` of ${number(this.searched + left)}` : ''}` : '';
     const typo = this.unseen?.find(it => it.typo)?.typo;
     const onclick = () => {
+      this.failure = undefined;
       if (isBusy) this.stop();
       else this.read();
       this.report();
@@ -224,12 +279,12 @@ export class RecordList {
       this.page && quiet(this.isLive && isBusy && !this.rows.length ? 'Waiting for new records.' : `${found}${searched}.`,
         this.query.sort && more && ' Only the loaded records are sorted.', !this.rows.length && !isFiltered && !isBusy && this.asked.from === 'newest' && canProduce && ' Click “Produce” to write one.'),
       !isBusy && this.searched > 0 && !this.outage && (typo ? problem(typo)
-        : this.unseen.length > 0 ? quiet(`None of these records has a field named “${[...new Set(this.unseen.map(it => it.path))].join('” or “')}”.`)
+        : this.unseen.length > 0 && !this.undecoded ? quiet(`None of these records has a field named “${[...new Set(this.unseen.map(it => it.path))].join('” or “')}”.`)
         : condition && quiet('The filter was read as ', element('code', {}, condition), '.', !this.rows.length && ' It compares whole values, and case counts; “Search” finds parts.')),
       !isBusy && !this.rows.length && mismatch && problem(mismatch),
       this.asked.offset && anchor(`${link('topics', this.form.topic)}?${encoded({ partition: this.asked.partition, from: 'offset', at: this.asked.offset })}`, 'Show records from this offset'),
       offline.length > 0 && problem(`Offline and left out: partition ${offline.join(', ')}.`),
-      this.undecoded && problem(`Some records were searched only as bytes: ${this.undecoded}.`),
+      this.undecoded && problem(bytesNote(this.undecoded)),
       this.failure && problem(this.failure),
     ]);
   }
@@ -280,9 +335,10 @@ export class RecordList {
 
   /** @type {(row: RecordRow) => Promise<void>} */
   async load(row) {
-    const { partition, offset } = row.record;
+    const { partition, offset, transaction } = row.record;
     row.record = await getOnce('record', { ...this.form, partition, offset });
     row.isWhole = true;
+    if (row.record.transaction !== transaction) this.draw(row);
   }
 
   // Loads what the list has left out of a record. A registry that has failed may be back.
@@ -344,7 +400,14 @@ export class RecordList {
 }
 
 /** @type {(record: TopicRecord) => boolean} */
-const awaitsRegistry = ({ key, value }) => Boolean(key?.schema?.outage || value?.schema?.outage);
+const hasOutage = ({ key, value }) => Boolean(key?.schema?.outage || value?.schema?.outage);
+
+/** @type {(record: TopicRecord) => string} */
+const schemaErrors = ({ key, value }) => String([key?.schema?.error, value?.schema?.error]);
+
+// The ids of the schemas that the registry has not given.
+/** @type {(record: TopicRecord) => string} */
+const missingSchemas = ({ key, value }) => [key?.schema, value?.schema].filter(one => one?.error && !one.format).map(one => one.id).join();
 
 /** @type {(record: TopicRecord) => boolean} */
 const awaitsTransaction = ({ transaction }) => ['open', 'unknown'].includes(transaction);

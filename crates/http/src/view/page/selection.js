@@ -22,8 +22,11 @@ export const matchNotes = (matches, query, partitions) => [
   !query.partition && query.from !== 'end' && partitions.length > LISTED_PARTITIONS && problem(`This covers all ${partitions.length} partitions, also those that the list leaves out.`),
   matches.uncommitted > 0 && element('p', {}, `Left out: ${count(matches.uncommitted, 'record')} of transactions that are not committed.`),
   matches.condition && element('p', {}, 'The filter was read as ', element('code', {}, matches.condition), '.'),
-  matches.undecoded && problem(`Some records were searched only as bytes: ${matches.undecoded}.`),
+  matches.undecoded && problem(bytesNote(matches.undecoded)),
 ];
+
+/** @type {(reason: string) => string} */
+export const bytesNote = reason => `Some records were searched only as bytes: ${reason}.`;
 
 // They end where the partitions end now, so nothing that is written later is sent.
 /** @type {(partitions: Partition[], query: Query) => OffsetRange[]} */
@@ -67,6 +70,6 @@ export async function countMatches(ranges, query, { signal, progress }) {
     return step.next;
   });
   signal.throwIfAborted();
-  if (!matches.total) throw new Error('No committed record matches.');
+  if (!matches.total) throw new Error(`No committed record matches.${matches.undecoded ? ` ${bytesNote(matches.undecoded)}` : ''}`);
   return matches;
 }

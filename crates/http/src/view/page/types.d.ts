@@ -50,7 +50,7 @@ type Field = { size: number; base64: string; schema?: FieldSchema; decoded?: [st
 type Origin = { topic: string; partition: number | null; count?: number };
 type TopicRecord = {
   partition: number; offset: number; time: number; key: Field; value: Field; headers: [Field, Field][]; header_count: number; columns: Field[];
-  error: string; transaction: string; origins?: Origin[];
+  error: string; transaction: string; transaction_start?: number; origins?: Origin[];
 };
 type Step = { count: number; uncommitted: number; start: number; next: number; undecoded: string; failed?: number[]; may_be_stored?: boolean; reason?: string };
 type CopyStep = { count: number; rest: OffsetRange[]; choices: string[]; doubts: string[]; refused: [number, number][]; may_be_stored: boolean; reason?: string };
@@ -59,7 +59,7 @@ type Matches = { ranges: OffsetRange[]; total: number; uncommitted: number; orig
 type Uploaded = { format: string; state: string; read: number; first: string; doubts: string[]; choices: string[]; survey: string; stopped: string; partition: number | null };
 type SchemaFiles = { files: { name: string; base64: string }[]; message?: string };
 type TopicState = { id: string; partitions: Partition[]; internal: boolean };
-type RecordRow = { record: TopicRecord; node: HTMLElement; isOpen: boolean; isWhole: boolean; failure?: string };
+type RecordRow = { record: TopicRecord; node: HTMLElement; isOpen: boolean; isWhole: boolean; failure?: string; askedAt?: number };
 type Version = { id: number; guid: string; version: number; schemaType: string; schema: string; references?: { name: string; subject: string; version: number }[] };
 type SubjectRow = { name: string; problem: string; format: string; id: number };
 
