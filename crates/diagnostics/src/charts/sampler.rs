@@ -83,13 +83,8 @@ pub async fn run(parts: &BrokerParts, leaders: &Broadcast) {
         }
         // The counters of a topic or a group that was created again begin anew.
         before.retain(|(key, _), _| !recorder.is_deleted_since(key, start));
-        for (counter @ (key, _), total) in &totals {
-            // Counters begin at 0, but a group can begin anywhere.
-            let first = if key.0 == Measure::Reads { *total } else { 0 };
-            let growth = total.saturating_sub(before.get(counter).copied().unwrap_or(first));
-            if growth > 0 {
-                add(key.clone(), growth as f64 / seconds);
-            }
+        for (key, growth) in growths(&before, &totals) {
+            add(key.clone(), growth as f64 / seconds);
         }
         let (mut values, of_dormant): (Vec<_>, Vec<_>) =
             values.into_iter().partition(|(key, _)| {
@@ -103,6 +98,16 @@ pub async fn run(parts: &BrokerParts, leaders: &Broadcast) {
         pause = STEP.saturating_sub(took).max(took * PAUSE_FACTOR).min(MAX_PAUSE);
         (before, start) = (totals, end);
     }
+}
+
+/// Returns the counters that have grown, and by how much.
+fn growths<'t>(before: &Totals, now: &'t Totals) -> impl Iterator<Item = (&'t Key, u64)> {
+    now.iter().filter_map(move |(counter @ (key, _), total)| {
+        // Counters begin at 0, but a group can begin anywhere.
+        let first = if key.0 == Measure::Reads { *total } else { 0 };
+        let growth = total.saturating_sub(before.get(counter).copied().unwrap_or(first));
+        (growth > 0).then_some((key, growth))
+    })
 }
 
 fn totals(parts: &BrokerParts) -> Totals {
