@@ -22,6 +22,7 @@ use std::sync::Arc;
 use ottla_broker::BrokerParts;
 use ottla_broker::members::Members;
 use ottla_config::{RuntimeConfig, keys};
+use ottla_metadata::cluster::ClusterDelta;
 use ottla_system::sys::clock::Clock;
 
 use self::hints::Hints;
@@ -63,6 +64,13 @@ impl Diagnostics {
     pub fn of(broker: &BrokerParts) -> &Self {
         let observer: &dyn Any = &*broker.observer;
         observer.downcast_ref().expect("a node's observer is its diagnostics")
+    }
+
+    /// Learns which topics a change of the metadata has deleted and created.
+    pub fn change_topics(&self, delta: &ClusterDelta) {
+        if self.is_on() {
+            self.recorder.change_topics(&delta.deleted_topics, &delta.created_topics);
+        }
     }
 
     /// False if no event would be used.

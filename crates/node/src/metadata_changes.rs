@@ -88,10 +88,7 @@ pub fn follow(
         following.transactions.apply(image, &following.partitions);
         following.share_state.coordinator.apply(image, &following.partitions);
         delete_group_state(&following, delta, &runtime);
-        if following.is_observed {
-            let recorder = &Diagnostics::of(&following).recorder;
-            recorder.change_topics(&delta.deleted_topics, &delta.created_topics);
-        }
+        Diagnostics::of(&following).change_topics(delta);
         following.image.send_replace(Arc::new(image.clone()));
     };
     let partitions = parts.partitions.clone();
