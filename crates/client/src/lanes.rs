@@ -81,6 +81,16 @@ impl<K> Lanes<K> {
         self.links.entry(lane).or_insert_with(|| (link, VecDeque::new()));
     }
 
+    /// Moves an idle connection to a lane that has none.
+    pub fn hand_over(&mut self, from: Lane, to: Lane) {
+        if !self.links.contains_key(&to)
+            && self.links.get(&from).is_some_and(|(link, _)| link.is_idle())
+            && let Some(link) = self.links.remove(&from)
+        {
+            self.links.insert(to, link);
+        }
+    }
+
     /// Returns the address that the lane is connected to, if it has a link.
     pub fn address(&self, lane: Lane) -> Option<&Address> {
         self.links.get(&lane).map(|(link, _)| link.address())

@@ -95,6 +95,11 @@ fn leaders(
     if topics.is_empty() {
         return Ok(Vec::new());
     }
+    if std::mem::take(&mut client.has_fresh_leaders)
+        && let Some(led) = known_leaders(client, names)
+    {
+        return Ok(led);
+    }
     let (mut known, mut denied) = (SortedMap::new(), SortedSet::new());
     let metadata = client.metadata(Some(&topics))?;
     client.leaders.update(&metadata);
@@ -120,4 +125,14 @@ fn leaders(
     };
     let denied = (!denied.is_empty()).then_some((Err(ErrorCode::TopicAuthorizationFailed), denied));
     Ok(leaders.into_iter().map(|(id, names)| (leader(id), names)).chain(denied).collect())
+}
+
+/// Returns `None` unless the client knows the leader of each partition.
+fn known_leaders(client: &Client, names: &SortedSet<TopicPartition>) -> Option<Vec<Led>> {
+    let mut leaders = SortedMap::<i32, Vec<TopicPartition>>::new();
+    for name in names {
+        let leader = client.leaders.leader(&name.topic, name.partition)?;
+        leaders.entry(leader.id).or_default().push(name.clone());
+    }
+    Some(leaders.into_iter().map(|(id, names)| (Ok(id), names)).collect())
 }

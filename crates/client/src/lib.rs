@@ -144,6 +144,8 @@ pub struct Client {
     controller: i32,
     /// The leaders and the coordinators of groups that were last looked up.
     leaders: Metadata,
+    /// The next call to leaders may use those without asking for metadata first.
+    has_fresh_leaders: bool,
     coordinators: SortedMap<String, i32>,
     connections: SortedMap<i32, Connection>,
     /// A connection to any bootstrap server.
@@ -178,6 +180,7 @@ impl Client {
             own_addresses: SortedMap::new(),
             controller: -1,
             leaders: Metadata::default(),
+            has_fresh_leaders: false,
             coordinators: SortedMap::new(),
             connections: SortedMap::new(),
             first: None,
@@ -216,6 +219,16 @@ impl Client {
             first_server: self.first_server,
             is_fork: true,
             ..Self::new((*self.settings).clone(), Arc::clone(&self.clock), Box::new(|_| {}))
+        }
+    }
+
+    /// Returns a [fork](Self::fork) that takes over the connections, and the leaders that were looked up last.
+    pub fn lend(&mut self) -> Self {
+        Self {
+            first: self.first.take(),
+            connections: std::mem::take(&mut self.connections),
+            leaders: std::mem::take(&mut self.leaders),
+            ..self.fork()
         }
     }
 
@@ -359,12 +372,27 @@ impl Client {
 
     /// The connection to the broker with that id.
     pub fn broker(&mut self, id: i32) -> Result<&mut Connection, ClientError> {
+        if self.is_reached_by_first(id) {
+            return self.any();
+        }
         let open = self.connections.remove(&id).filter(Connection::is_open);
         let connection = match open {
             Some(connection) => connection,
             None => self.connect(id)?,
         };
         Ok(self.connections.entry(id).or_insert(connection))
+    }
+
+    /// Returns true if the connection to a bootstrap server can stand in for a new one to this broker.
+    fn is_reached_by_first(&self, id: i32) -> bool {
+        let first = self.first.as_ref().filter(|it| it.is_open()).map(Connection::address);
+        !self.connections.contains_key(&id)
+            && first.is_some_and(|it| self.address_of(id) == Some(it) && self.needs_no_check(it))
+    }
+
+    /// Returns false if a new connection to this address would first make sure which broker it has reached.
+    fn needs_no_check(&self, address: &Address) -> bool {
+        self.route.expected_broker(address, &self.settings).is_none()
     }
 
     /// Requests the brokers, or the controllers if the client is connected to them.
@@ -408,9 +436,10 @@ impl Client {
         Ok(metadata)
     }
 
-    /// Keeps the leaders in a response, so that [`producer::Producer::use_known_leaders`] need not ask again.
+    /// Keeps the leaders in a response that has just arrived, so that the next call to them need not ask again.
     pub fn remember_leaders(&mut self, metadata: &MetadataResponse) {
         self.leaders.update(metadata);
+        self.has_fresh_leaders = true;
     }
 
     /// All topics by name.

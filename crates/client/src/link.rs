@@ -31,7 +31,7 @@ pub fn version_of<Q: Message>(exchange: &Exchange) -> Result<i16, ClientError> {
 /// An encoded request.
 pub struct Encoded {
     /// What is not sent yet.
-    frame: Bytes,
+    frame: Vec<Bytes>,
     version: i16,
     correlation_id: i32,
     read_header: fn(i32, i16, Bytes) -> Result<Reader, ResponseError>,
@@ -43,7 +43,8 @@ pub fn encode<Q: Message>(
     version: i16,
     request: &Q,
 ) -> Result<Encoded, ClientError> {
-    let frame = exchange.request(version, request).map_err(ClientError::Request)?;
+    let frame =
+        exchange.write_request(version, request).map_err(ClientError::Request)?.into_pieces();
     let correlation_id = exchange.correlation_id();
     Ok(Encoded { frame, version, correlation_id, read_header: Exchange::response_to::<Q> })
 }
@@ -285,7 +286,7 @@ impl Link {
             };
             let request = encode(&mut self.exchange)?;
             if self.connector.settings.is_read_only {
-                read_only::check(&request.frame)?;
+                read_only::check(&request.frame.concat().into())?;
             }
             self.in_flight.push_back((expectation, request));
             self.is_new = false;

@@ -18,6 +18,10 @@ impl Client {
     /// Sends one request for each item of `peers`, and returns the replies in the same order. A peer
     /// may be listed several times, and then handles its requests in that order.
     pub(super) fn call_each(&mut self, peers: &[Peer], encode: Encoder<'_>) -> Vec<Reply> {
+        let peers = Vec::from_iter(peers.iter().map(|peer| match *peer {
+            Peer::Broker(id) if self.is_reached_by_first(id) => Peer::Bootstrap,
+            other => other,
+        }));
         let mut open = SortedMap::new();
         let mut errors = SortedMap::new();
         for peer in SortedSet::from_iter(peers.iter().copied()) {

@@ -95,11 +95,16 @@ impl<K> Session<K> {
         self.refresh = Refresh { last: self.now(), ..Refresh::default() };
     }
 
-    /// Gives its idle connections to the client of which its own is a fork.
+    /// Gives its idle connections and its leaders to the client of which its own is a fork.
     pub fn return_connections(self, client: &mut Client) {
+        client.leaders = self.metadata;
         for (lane, link) in self.lanes.into_idle() {
+            let is_bootstrap = client.settings.bootstrap_servers.contains(link.address());
             let connection = Connection::with_link(client, link);
             match lane {
+                Lane::Leader(_) if is_bootstrap && client.first.is_none() => {
+                    client.first = Some(connection);
+                }
                 Lane::Any => client.first = Some(connection),
                 Lane::Leader(id) => _ = client.connections.insert(id, connection),
                 Lane::Coordinator => {}
@@ -202,6 +207,10 @@ impl<K> Session<K> {
         let Call { key, max_version, timeout, has_response } = call;
         let call = Call { key: Some(key), max_version, timeout, has_response };
         let address = self.address(broker);
+        // This request has more need of the first connection than the next one for metadata.
+        if self.lanes.address(Lane::Any) == Some(&address) && self.client.needs_no_check(&address) {
+            self.lanes.hand_over(Lane::Any, lane);
+        }
         self.lanes.send(&self.client, lane, &address, call, build);
     }
 

@@ -169,19 +169,17 @@ impl Writer {
         if self.chunks.is_empty() && !self.framed {
             return self.buffer.freeze();
         }
-        let mut chunks = self.finish();
-        if let [Chunk::Bytes(_)] = chunks.as_slice()
-            && let Some(Chunk::Bytes(bytes)) = chunks.pop()
-        {
-            return bytes;
-        }
-        let mut all = BytesMut::new();
-        for chunk in chunks {
-            if let Chunk::Bytes(bytes) = chunk {
-                all.extend_from_slice(&bytes);
-            }
-        }
-        all.freeze()
+        let mut pieces = self.into_pieces();
+        if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() }
+    }
+
+    /// Returns the message without copying its long fields. It must have no ranges of files.
+    pub fn into_pieces(self) -> Vec<Bytes> {
+        let pieces = self.finish().into_iter().filter_map(|chunk| match chunk {
+            Chunk::Bytes(bytes) => Some(bytes),
+            Chunk::Region(_) => None,
+        });
+        pieces.collect()
     }
 
     fn close_buffer(&mut self) {

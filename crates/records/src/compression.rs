@@ -164,7 +164,7 @@ pub fn compress(compression: Compression, data: &[u8]) -> Result<Vec<u8>, Compre
         Codec::Lz4 => lz4::write(compression.level, data),
         Codec::Zstd => {
             let level = compression.level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL);
-            zstd::stream::encode_all(data, level)
+            zstd::bulk::compress(data, level)
         }
     };
     out.map_err(|error| CompressionError::Corrupt { codec, reason: error.to_string() })

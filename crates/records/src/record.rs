@@ -424,39 +424,42 @@ pub fn write_record<'h>(
     value: Option<&[u8]>,
     headers: impl Iterator<Item = (&'h [u8], Option<&'h [u8]>)> + Clone,
 ) {
-    let length = record_body_len(offset_delta, timestamp_delta, key, value, headers.clone());
+    let (mut count, mut headers_len) = (0, 0);
+    for (key, value) in headers.clone() {
+        count += 1;
+        headers_len += nullable_len(Some(key)) + nullable_len(value);
+    }
+    write_until_headers(into, (offset_delta, timestamp_delta), key, value, (count, headers_len));
+    if count > 0 {
+        for (key, value) in headers {
+            write_nullable(into, Some(key));
+            write_nullable(into, value);
+        }
+    }
+}
+
+/// It is not generic, so that it is compiled with this crate's optimizations.
+fn write_until_headers(
+    into: &mut Vec<u8>,
+    (offset_delta, timestamp_delta): (i32, i64),
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    (header_count, headers_len): (i64, usize),
+) {
+    let length = 1
+        + varlong_len(timestamp_delta)
+        + varlong_len(i64::from(offset_delta))
+        + nullable_len(key)
+        + nullable_len(value)
+        + varlong_len(header_count)
+        + headers_len;
     write_varlong(into, i64::try_from(length).unwrap_or(i64::MAX));
     into.push(0);
     write_varlong(into, timestamp_delta);
     write_varlong(into, i64::from(offset_delta));
     write_nullable(into, key);
     write_nullable(into, value);
-    write_varlong(into, i64::try_from(headers.clone().count()).unwrap_or(i64::MAX));
-    for (key, value) in headers {
-        write_nullable(into, Some(key));
-        write_nullable(into, value);
-    }
-}
-
-/// Length of a record without its length field.
-fn record_body_len<'h>(
-    offset_delta: i32,
-    timestamp_delta: i64,
-    key: Option<&[u8]>,
-    value: Option<&[u8]>,
-    headers: impl Iterator<Item = (&'h [u8], Option<&'h [u8]>)>,
-) -> usize {
-    let mut count = 0i64;
-    let mut length = 1
-        + varlong_len(timestamp_delta)
-        + varlong_len(i64::from(offset_delta))
-        + nullable_len(key)
-        + nullable_len(value);
-    for (key, value) in headers {
-        count += 1;
-        length += nullable_len(Some(key)) + nullable_len(value);
-    }
-    length + varlong_len(count)
+    write_varlong(into, header_count);
 }
 
 fn nullable_len(bytes: Option<&[u8]>) -> usize {
@@ -477,6 +480,7 @@ fn write_nullable(into: &mut Vec<u8>, bytes: Option<&[u8]>) {
 }
 
 /// In zig-zag encoding; for values of 32 bits, the bytes are those of a varint.
+#[inline(always)]
 fn write_varlong(into: &mut Vec<u8>, value: i64) {
     let mut left = zigzag(value);
     while left >= 0x80 {

@@ -53,6 +53,8 @@ struct Partition {
     retry_at: Duration,
     /// When it last had records. Those that waited longest are first in a request.
     last_served: Duration,
+    /// If this is set, it is the partition's fixed position in requests.
+    turn: Option<u64>,
 }
 
 impl Partition {
@@ -75,7 +77,7 @@ struct Wanted<'f> {
     name: &'f TopicPartition,
     state: State,
     leader: Leader,
-    last_served: Duration,
+    order: (Option<u64>, Duration),
 }
 
 /// The partitions that a consumer reads.
@@ -85,6 +87,8 @@ pub struct Fetcher {
     partitions: SortedMap<TopicPartition, Partition>,
     /// For each leader, the states that its request was made from.
     in_flight: SortedMap<i32, SortedMap<TopicPartition, State>>,
+    /// This many turns have been given out.
+    turns: u64,
     /// Number of partitions of the topics in the first metadata.
     first_counts: Option<SortedMap<String, i32>>,
     /// If set, nothing is read from these offsets on, and nothing of other partitions.
@@ -114,6 +118,7 @@ impl Fetcher {
             settings,
             partitions: SortedMap::new(),
             in_flight: SortedMap::new(),
+            turns: 0,
             first_counts: None,
             ends: None,
             failures: None,
@@ -183,6 +188,15 @@ impl Fetcher {
         self.set(name, State::At(Position::at(offset)));
     }
 
+    /// Does the same, but lets the partitions that were added in this way before have their records first.
+    pub fn seek_in_turn(&mut self, name: TopicPartition, offset: i64) {
+        self.seek(name.clone(), offset);
+        self.turns += 1;
+        if let Some(partition) = self.partitions.get_mut(&name) {
+            partition.turn = Some(self.turns);
+        }
+    }
+
     /// Reads a partition that has no offset. One that was created after the consumer began is read
     /// from its start, since all of its records are new.
     pub fn add(&mut self, name: TopicPartition, wall: Timestamp) -> Result<(), ClientError> {
@@ -222,8 +236,10 @@ impl Fetcher {
     fn set(&mut self, name: TopicPartition, state: State) {
         let (retry_at, last_served) = (Duration::ZERO, Duration::ZERO);
         let topic_id = self.partitions.get(&name).and_then(|partition| partition.topic_id);
-        self.partitions
-            .insert(name, Partition { state, ahead: None, topic_id, retry_at, last_served });
+        self.partitions.insert(
+            name,
+            Partition { state, ahead: None, topic_id, retry_at, last_served, turn: None },
+        );
     }
 
     /// Moves the position as far as the caller has read.
@@ -288,7 +304,8 @@ impl Fetcher {
             };
             let wanted = by_leader.entry(leader.id).or_default();
             if partition.retry_at <= now && !self.in_flight.contains_key(&leader.id) {
-                wanted.push(Wanted { name, state, leader, last_served: partition.last_served });
+                let order = (partition.turn, partition.last_served);
+                wanted.push(Wanted { name, state, leader, order });
             }
         }
         // The limit is for the responses of all leaders together.
@@ -300,7 +317,7 @@ impl Fetcher {
                 wanted.retain(is_lookup);
                 Request::Offsets(offsets_request(&self.settings, &wanted))
             } else {
-                wanted.order_by_key(|one| one.last_served);
+                wanted.order_by_key(|one| one.order);
                 wanted.truncate(self.max_partitions);
                 Request::Fetch(fetch_request(&self.settings, &wanted, leaders))
             };

@@ -229,6 +229,17 @@ impl Consumer {
         })
     }
 
+    /// Begins with the leaders that the client has looked up last, which saves a round trip. Call it after
+    /// any seeks.
+    pub fn use_known_leaders(&mut self) -> Result<(), ClientError> {
+        let metadata = std::mem::take(&mut self.session.client.leaders);
+        if self.source.topic().is_some_and(|topic| metadata.partition_count(topic) > 0) {
+            self.session.begin_with(metadata);
+            self.follow_metadata()?;
+        }
+        Ok(())
+    }
+
     /// Its client, for the clock and the request to stop.
     pub fn client(&self) -> &Client {
         &self.session.client

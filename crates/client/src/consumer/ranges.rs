@@ -1,6 +1,7 @@
 //! Reads ranges of offsets from many partitions together, with one Fetch in flight for each leader.
 //!
-//! The records of one partition arrive in order, but those of different partitions are interleaved.
+//! The records of one partition arrive in order. Each leader serves its ranges in the order in which they
+//! were added, as far as the limit for one partition allows.
 //! `fetch.max.bytes` limits the memory. An error in one partition ends only that partition's range.
 
 use std::collections::VecDeque;
@@ -52,9 +53,8 @@ impl RangeReader {
         topics: Vec<String>,
         settings: FetchSettings,
     ) -> Result<Self, ClientError> {
-        let mut own = client.fork();
-        own.first = client.first.take();
-        own.connections = std::mem::take(&mut client.connections);
+        let mut own = client.lend();
+        let leaders = std::mem::take(&mut own.leaders);
         let max_fetch_bytes = settings.max_bytes;
         let settings =
             FetchSettings { creates_topics: false, metadata_max_age: METADATA_MAX_AGE, ..settings };
@@ -62,10 +62,10 @@ impl RangeReader {
         let mut consumer = Consumer::new(own, no_topics, settings, None)?;
         consumer.fetcher.failures = Some(Vec::new());
         consumer.prints_losses = false;
-        let knows_leaders = topics.iter().all(|topic| client.leaders.partition_count(topic) > 0);
+        let knows_leaders = topics.iter().all(|topic| leaders.partition_count(topic) > 0);
         consumer.session.set_topics(Some(topics));
         if knows_leaders {
-            consumer.session.begin_with(std::mem::take(&mut client.leaders));
+            consumer.session.begin_with(leaders);
             consumer.follow_metadata()?;
         }
         Ok(Self {
@@ -199,7 +199,7 @@ impl RangeReader {
             && let Some((name, range)) = self.waiting.pop_front()
         {
             debug_assert!(!fetcher.has(&name), "{name} has two ranges");
-            fetcher.seek(name.clone(), range.start);
+            fetcher.seek_in_turn(name.clone(), range.start);
             fetcher.ends.get_or_insert_default().insert(name.clone(), range.end);
             self.active.insert(name, range);
         }

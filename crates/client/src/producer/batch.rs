@@ -1,6 +1,5 @@
 //! The records of one batch, from the first append until its outcome is known. `[P]`
 
-use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -38,6 +37,7 @@ impl Sequence {
 }
 
 /// An upper bound of the encoded size of a record.
+#[inline]
 pub fn max_size(record: &NewRecord<'_>) -> usize {
     let len = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
     let headers = record.headers.iter().map(|(key, value)| key.len() + len(*value));
@@ -48,7 +48,11 @@ pub fn max_size(record: &NewRecord<'_>) -> usize {
 /// Encoded records, and what the caller passed with each.
 #[derive(Debug)]
 pub struct Batch<T> {
-    records: Vec<u8>,
+    /// This has room for the header, and then the records. It is empty once the batch is `shared`.
+    open: Vec<u8>,
+    /// These are the same bytes once a request has them, without a copy.
+    shared: Bytes,
+    capacity: usize,
     pub tags: Vec<T>,
     base_timestamp: Timestamp,
     max_timestamp: Timestamp,
@@ -71,8 +75,17 @@ pub struct Batch<T> {
 
 impl<T> Batch<T> {
     pub fn new(created: Duration) -> Self {
+        Self::in_buffer(Vec::new(), created)
+    }
+
+    /// Returns an empty batch that uses this memory.
+    pub fn in_buffer(mut open: Vec<u8>, created: Duration) -> Self {
+        open.clear();
+        open.resize(HEADER_LEN, 0);
         Self {
-            records: Vec::new(),
+            capacity: open.capacity(),
+            open,
+            shared: Bytes::new(),
             tags: Vec::new(),
             base_timestamp: Timestamp::NONE,
             max_timestamp: Timestamp::NONE,
@@ -88,26 +101,41 @@ impl<T> Batch<T> {
         }
     }
 
+    /// Returns its tags, and its memory unless a request still has that.
+    pub fn into_parts(self) -> (Vec<T>, Option<Vec<u8>>) {
+        let buffer = match self.shared.is_empty() {
+            true => Some(self.open),
+            false => self.shared.is_unique().then(|| self.shared.into()),
+        };
+        (self.tags, buffer)
+    }
+
     /// Its size without compression.
     pub fn size(&self) -> usize {
-        HEADER_LEN + self.records.len()
+        self.open.len() + self.shared.len()
+    }
+
+    fn records(&self) -> &[u8] {
+        let bytes = if self.shared.is_empty() { &self.open[..] } else { &self.shared };
+        &bytes[HEADER_LEN..]
     }
 
     /// The memory that it holds.
     pub fn memory(&self) -> usize {
-        size_of::<Self>() + self.records.capacity() + self.tags.capacity() * size_of::<T>()
+        size_of::<Self>() + self.capacity + self.tags.capacity() * size_of::<T>()
     }
 
-    /// Makes room for so many bytes. The buffer grows in few steps, and not beyond `limit`.
+    /// Makes room for so many more bytes. The batch grows in few steps, and not beyond `limit`.
     pub fn reserve(&mut self, bytes: usize, limit: usize) {
-        let needed = self.records.len() + bytes;
-        if needed > self.records.capacity() {
+        let needed = self.open.len() + bytes;
+        if needed > self.open.capacity() {
             let capacity = needed.saturating_mul(8).min(limit).max(needed);
-            self.records.reserve_exact(capacity - self.records.len());
+            self.open.reserve_exact(capacity - self.open.len());
         }
     }
 
     pub fn push(&mut self, record: &NewRecord<'_>, timestamp: Timestamp, tag: T) {
+        debug_assert!(self.shared.is_empty(), "the batch has been encoded");
         if self.tags.is_empty() {
             self.base_timestamp = timestamp;
         }
@@ -115,19 +143,21 @@ impl<T> Batch<T> {
         let offset = i32::try_from(self.tags.len()).unwrap_or(i32::MAX);
         let time = timestamp.0.wrapping_sub(self.base_timestamp.0);
         let headers = record.headers.iter().copied();
-        write_record(&mut self.records, offset, time, record.key, record.value, headers);
+        write_record(&mut self.open, offset, time, record.key, record.value, headers);
+        self.capacity = self.open.capacity();
         self.tags.push(tag);
     }
 
     /// Moves the records whose index is chosen to a second batch. The first begins at the sequence
     /// of this one, and the second continues it. Neither counts as sent.
-    pub fn split(self, is_chosen: impl Fn(usize) -> bool) -> (Self, Self) {
+    pub fn split(mut self, is_chosen: impl Fn(usize) -> bool) -> (Self, Self) {
         let was_in_doubt = self.was_in_doubt;
         let part = || Self { is_closed: true, was_in_doubt, ..Self::new(self.created) };
         let (mut first, mut second) = (part(), part());
-        let header = self.header(Codec::None, false, self.records.len());
-        let records = Records::new(&header, &self.records).map_while(Result::ok);
-        for (index, (record, tag)) in records.zip(self.tags).enumerate() {
+        let header = self.header(Codec::None, false, self.records().len());
+        let tags = std::mem::take(&mut self.tags);
+        let records = Records::new(&header, self.records()).map_while(Result::ok);
+        for (index, (record, tag)) in records.zip(tags).enumerate() {
             let headers = record.headers.iter().collect();
             let copy = NewRecord { key: record.key, value: record.value, headers };
             let part = if is_chosen(index) { &mut second } else { &mut first };
@@ -138,18 +168,27 @@ impl<T> Batch<T> {
         (first, second)
     }
 
-    /// The batch as it is sent.
+    /// Returns the batch as it is sent. It takes no more records afterwards.
     pub fn encode(
-        &self,
+        &mut self,
         compression: Compression,
         is_transactional: bool,
     ) -> Result<Bytes, CompressionError> {
-        let payload = match compression.codec {
-            Codec::None => Cow::Borrowed(&self.records[..]),
-            _ => Cow::Owned(compress(compression, &self.records)?),
+        if compression.codec != Codec::None {
+            let payload = compress(compression, self.records())?;
+            let header = self.header(compression.codec, is_transactional, payload.len());
+            return Ok([&header.write_with_crc(&payload)[..], &payload[..]].concat().into());
+        }
+        let header = self.header(Codec::None, is_transactional, self.records().len());
+        let header = header.write_with_crc(self.records());
+        // A retry can have another header. It copies the bytes only if an earlier request still has them.
+        let mut bytes = match self.shared.is_empty() {
+            true => std::mem::take(&mut self.open),
+            false => std::mem::take(&mut self.shared).into(),
         };
-        let header = self.header(compression.codec, is_transactional, payload.len());
-        Ok([&header.write_with_crc(&payload)[..], &payload[..]].concat().into())
+        bytes[..HEADER_LEN].copy_from_slice(&header);
+        self.shared = bytes.into();
+        Ok(self.shared.clone())
     }
 
     fn header(&self, codec: Codec, is_transactional: bool, payload_len: usize) -> BatchHeader {

@@ -43,8 +43,10 @@ const PRODUCE: i16 = 11;
 pub const MAX_IDEMPOTENT_IN_FLIGHT: usize = 5;
 /// Added to the broker's timeout, so that its response to a timeout arrives.
 const RESPONSE_GRACE: Duration = Duration::from_secs(2);
-/// While records are added, the network is served at least so often.
+/// While records are added, the network is served about so often.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// Reading the clock costs as much as adding a record, so that interval is checked after this many records.
+const RECORDS_PER_CHECK: u32 = 32;
 /// After a request to stop, records are still delivered for so long.
 const STOP_GRACE: Duration = Duration::from_secs(2);
 /// A wait for brokers is reported when it has lasted so long without any outcome.
@@ -209,6 +211,10 @@ pub struct Producer<T> {
     /// When a producer id may be requested; `None` while a request is in flight.
     request_id_at: Option<Duration>,
     last_poll: Duration,
+    /// This is the same moment on the wall clock.
+    last_poll_time: Timestamp,
+    /// This many records have been added since the interval was checked.
+    unchecked_records: u32,
     growth: BatchGrowth,
     /// The producer has begun to connect to these leaders while it waited for its id.
     early_connections: SortedSet<i32>,
@@ -232,11 +238,13 @@ impl<T> Producer<T> {
         let start = usize::try_from(Random::from_system().below(1 << 30)).unwrap_or(0);
         Ok(Self {
             topic: topic.to_owned(),
+            last_poll_time: client.clock().wall(),
             session: Session::new(client, topics, true, settings.metadata_max_age)?,
             sender: Sender::new(topic, settings, start),
             metadata_version: 0,
             request_id_at: Some(Duration::ZERO),
             last_poll: Duration::ZERO,
+            unchecked_records: 0,
             growth: BatchGrowth::Decided,
             early_connections: SortedSet::new(),
             transaction: None,
@@ -265,6 +273,17 @@ impl<T> Producer<T> {
     /// Its client, for the clock and the request to stop.
     pub fn client(&self) -> &Client {
         &self.session.client
+    }
+
+    /// Returns the time for a new record. While records keep coming, it can be a millisecond old, which
+    /// saves reading the clock for each of them.
+    pub fn time(&self) -> Timestamp {
+        if self.sender.is_empty() { self.client().clock().wall() } else { self.last_poll_time }
+    }
+
+    /// Returns the connections to the client that has [lent](Client::lend) them.
+    pub fn close(self, client: &mut Client) {
+        self.session.return_connections(client);
     }
 
     /// Returns the settings with which it works.
@@ -349,8 +368,8 @@ impl<T> Producer<T> {
         if !self.sender.has_partitions() || needs_transaction && self.transaction.is_none() {
             self.connect()?;
         }
-        let now = self.session.now();
-        let Some(appended) = self.sender.append(partition, record, timestamp, tag, now) else {
+        let now = || self.session.now();
+        let Some(appended) = self.sender.append(partition, record, timestamp, tag, &now) else {
             return Ok(());
         };
         if let Some(transaction) = &self.transaction
@@ -365,7 +384,11 @@ impl<T> Producer<T> {
             // Otherwise the buffer would fill with small batches meanwhile.
             self.wait_until(|it| it.growth == BatchGrowth::Decided || it.is_stopping())?;
         }
-        if appended.closed_batch || now >= self.last_poll + POLL_INTERVAL {
+        self.unchecked_records = (self.unchecked_records + 1) % RECORDS_PER_CHECK;
+        let is_checked = appended.opened_batch || self.unchecked_records == 0;
+        if appended.closed_batch
+            || is_checked && self.session.now() >= self.last_poll + POLL_INTERVAL
+        {
             self.advance(Duration::ZERO, false)?;
         }
         if self.sender.is_full() {
@@ -445,7 +468,7 @@ impl<T> Producer<T> {
         let due = self.sender.next_due(is_flushing).map_or(wait, |due| due.saturating_sub(now));
         let replies = self.session.poll(wait.min(due))?;
         let now = self.session.now();
-        self.last_poll = now;
+        (self.last_poll, self.last_poll_time) = (now, self.client().clock().wall());
         for (key, reply) in replies {
             match key {
                 Key::Limits => {

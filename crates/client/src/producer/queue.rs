@@ -20,13 +20,15 @@ use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::produce_response::PartitionProduceResponse;
-use ottla_records::batch::HEADER_LEN;
 use ottla_types::{ProducerEpoch, SortedMap, Timestamp};
 
-use super::batch::{Batch, Sequence, max_size};
+use super::batch::{Batch, Sequence};
 use super::growth::size_for_link;
 use super::{NewRecord, Outcome, ProducerSettings};
 use crate::{ClientError, check};
+
+/// At most this many buffers of finished batches are kept for the next ones.
+const MAX_SPARE_BUFFERS: usize = 8;
 
 /// What the queues of a producer share.
 #[derive(Debug)]
@@ -36,6 +38,10 @@ pub struct Shared<T> {
     pub first_sequence: Option<Sequence>,
     /// `batch.size` or what the topic allows, and less if a broker has found that too large.
     pub batch_limit: usize,
+    /// A batch can reserve this many bytes without crowding out those of other partitions.
+    pub batch_share: usize,
+    /// Finished batches have left these buffers. New pages from the system would cost more than filling them.
+    pub spare_buffers: Vec<Vec<u8>>,
     /// The memory of all batches.
     pub memory: usize,
     pub outcomes: Vec<Outcome<T>>,
@@ -95,25 +101,35 @@ impl<T> Queue<T> {
         full.map(|batch| batch.is_closed = true).is_some()
     }
 
-    /// Returns the bytes that the record takes.
+    /// Begins a batch unless the last one has room for so many bytes; returns true if it did.
+    pub fn open_batch(
+        &mut self,
+        size: usize,
+        now: &dyn Fn() -> Duration,
+        shared: &mut Shared<T>,
+    ) -> bool {
+        self.close_if_full(size, shared.batch_limit);
+        let is_needed = self.batches.back().is_none_or(|batch| batch.is_closed);
+        if is_needed {
+            let buffer = shared.spare_buffers.pop().unwrap_or_default();
+            self.insert(self.batches.len(), Batch::in_buffer(buffer, now()), shared);
+        }
+        is_needed
+    }
+
+    /// Adds a record of at most `size` bytes to the open batch, and returns the bytes that it takes.
     pub fn push(
         &mut self,
-        (record, timestamp): (&NewRecord<'_>, Timestamp),
+        (record, size): (&NewRecord<'_>, usize),
+        timestamp: Timestamp,
         tag: T,
-        now: Duration,
         shared: &mut Shared<T>,
     ) -> usize {
-        let size = max_size(record);
-        self.close_if_full(size, shared.batch_limit);
-        if self.batches.back().is_none_or(|batch| batch.is_closed) {
-            self.insert(self.batches.len(), Batch::new(now), shared);
-        }
         let Some(batch) = self.batches.back_mut() else { return 0 };
         let before = batch.size();
         shared.memory -= batch.memory();
-        // Unused room counts against `buffer.memory`, so beyond `batch.size` a buffer only doubles.
-        let room = shared.batch_limit.min(shared.settings.batch_size.max(2 * (before + size)));
-        batch.reserve(size, room.saturating_sub(HEADER_LEN));
+        // Unused room counts against `buffer.memory`, so beyond its share a buffer only doubles.
+        batch.reserve(size, shared.batch_limit.min(shared.batch_share.max(2 * (before + size))));
         batch.push(record, timestamp, tag);
         shared.memory += batch.memory();
         batch.size() - before
@@ -129,10 +145,14 @@ impl<T> Queue<T> {
     }
 
     fn finish(&mut self, index: usize, offset: Result<i64, ClientError>, shared: &mut Shared<T>) {
-        if let Some(Batch { tags, was_in_doubt, request, .. }) = self.remove(index, shared) {
-            let (partition, may_be_stored) = (self.partition, was_in_doubt || request.is_some());
-            shared.outcomes.push(Outcome { tags, partition, offset, may_be_stored });
-        }
+        let Some(batch) = self.remove(index, shared) else { return };
+        let may_be_stored = batch.was_in_doubt || batch.request.is_some();
+        let (tags, buffer) = batch.into_parts();
+        // A buffer that is mostly empty would take up `buffer.memory` for nothing.
+        let is_useful = |it: &Vec<u8>| it.capacity() <= shared.batch_share.min(4 * it.len());
+        let has_room = shared.spare_buffers.len() < MAX_SPARE_BUFFERS;
+        shared.spare_buffers.extend(buffer.filter(|it| has_room && is_useful(it)));
+        shared.outcomes.push(Outcome { tags, partition: self.partition, offset, may_be_stored });
     }
 
     fn halve(&mut self, index: usize, shared: &mut Shared<T>) {
@@ -162,7 +182,7 @@ impl<T> Queue<T> {
         room: usize,
         now: Duration,
         shared: &mut Shared<T>,
-    ) -> Option<&Batch<T>> {
+    ) -> Option<&mut Batch<T>> {
         debug_assert!(!self.needs_new_epoch);
         let index = self.in_flight;
         let limit = shared.batch_limit.min(self.size_for_link.max(shared.settings.batch_size));

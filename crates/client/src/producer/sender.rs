@@ -38,6 +38,8 @@ pub struct Appended {
     pub partition: i32,
     /// A batch is now full.
     pub closed_batch: bool,
+    /// The record is the first of its batch.
+    pub opened_batch: bool,
 }
 
 /// The records of one topic that have no outcome yet.
@@ -64,6 +66,8 @@ impl<T> Sender<T> {
         let cursor = if settings.partitioner == Partitioner::RoundRobin { 0 } else { start };
         let shared = Shared {
             batch_limit: settings.batch_size.min(settings.max_request_size),
+            batch_share: settings.batch_size,
+            spare_buffers: Vec::new(),
             settings,
             first_sequence: None,
             memory: 0,
@@ -96,6 +100,8 @@ impl<T> Sender<T> {
     pub fn update(&mut self, metadata: &Metadata) {
         let known = self.partition_count();
         self.queues.extend((known..metadata.partition_count(&self.topic)).map(Queue::new));
+        let ProducerSettings { batch_size, buffer_memory, .. } = self.shared.settings;
+        self.shared.batch_share = batch_size.max(buffer_memory / 4 / self.queues.len().max(1));
         for (partition, queue) in (0..).zip(&mut self.queues) {
             queue.leader = metadata.leader(&self.topic, partition).map(|leader| leader.id);
         }
@@ -164,7 +170,7 @@ impl<T> Sender<T> {
         record: &NewRecord<'_>,
         timestamp: Timestamp,
         tag: T,
-        now: Duration,
+        now: &dyn Fn() -> Duration,
     ) -> Option<Appended> {
         let (size, limit) = (max_size(record), self.shared.settings.max_request_size);
         if HEADER_LEN + size > limit {
@@ -185,11 +191,12 @@ impl<T> Sender<T> {
             }
         };
         let queue = self.queues.get_mut(index)?;
-        let bytes = queue.push((record, timestamp), tag, now, &mut self.shared);
+        let opened_batch = queue.open_batch(size, now, &mut self.shared);
+        let bytes = queue.push((record, size), timestamp, tag, &mut self.shared);
         if index == self.cursor {
             self.cursor_bytes = self.cursor_bytes.saturating_add(bytes);
         }
-        Some(Appended { partition: i32::try_from(index).ok()?, closed_batch })
+        Some(Appended { partition: i32::try_from(index).ok()?, closed_batch, opened_batch })
     }
 
     /// The partition of a record, and whether a batch had no room for it.
@@ -218,6 +225,10 @@ impl<T> Sender<T> {
     }
 
     fn next_with_leader(&self, from: usize) -> usize {
+        // This is asked for each record, and divisions are slow.
+        if self.queues.get(from).is_some_and(|it| it.leader.is_some()) {
+            return from;
+        }
         let count = self.queues.len().max(1);
         let mut all = (0..count).map(|step| (from % count + step) % count);
         let has_leader = |at: &usize| self.queues.get(*at).is_some_and(|it| it.leader.is_some());

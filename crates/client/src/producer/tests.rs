@@ -96,7 +96,7 @@ impl World {
 
     fn append(&mut self, number: usize, value: &str) {
         let record = NewRecord { value: Some(value.as_bytes()), ..Default::default() };
-        self.sender.append(None, &record, Timestamp(0), number, self.now);
+        self.sender.append(None, &record, Timestamp(0), number, &|| self.now);
     }
 
     fn serve(&mut self, request: &ProduceRequest) -> ProduceResponse {
@@ -284,7 +284,7 @@ fn records_without_a_key_go_to_partitions_with_a_leader() {
         let mut world = World::new(0, settings);
         world.set_leaders(&[1, -1, 2]);
         let record = NewRecord { value: Some(b"1"), ..Default::default() };
-        let mut append = || world.sender.append(None, &record, Timestamp(0), 0, Duration::ZERO);
+        let mut append = || world.sender.append(None, &record, Timestamp(0), 0, &|| Duration::ZERO);
         [(); 6].map(|()| append().unwrap().partition)
     };
     assert_eq!(partitions(Partitioner::Default), [0, 0, 2, 2, 0, 0]);

@@ -88,12 +88,13 @@ struct Partition {
 
 impl Partition {
     fn close_batch(&mut self, target: Target) {
-        if let Some((batch, _)) = self.open.take() {
+        if let Some((mut batch, _)) = self.open.take() {
             let codec =
                 if batch.size() > target.max_plain_bytes { Codec::Gzip } else { Codec::None };
             // Only compression can fail.
-            let plain = |_| batch.encode(Compression::NONE, false).unwrap_or_default();
-            let bytes = batch.encode(Compression::of(codec), false).unwrap_or_else(plain);
+            let bytes = batch.encode(Compression::of(codec), false);
+            let bytes =
+                bytes.or_else(|_| batch.encode(Compression::NONE, false)).unwrap_or_default();
             self.batches.extend_from_slice(&bytes);
         }
     }

@@ -68,13 +68,25 @@ impl Framed {
         Self { socket, responses, clock, last_response: None, has_progressed: false }
     }
 
-    /// Sends a frame with its length field, and removes what the socket takes. The next frame must
-    /// wait until this is ready.
-    pub fn poll_send(&mut self, cx: &mut Context<'_>, frame: &mut Bytes) -> Poll<io::Result<()>> {
-        while !frame.is_empty() {
-            match ready!(Pin::new(&mut self.socket).poll_write(cx, frame))? {
-                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                count => bytes::Buf::advance(frame, count),
+    /// Sends the pieces of a frame with its length field, and removes what the socket takes. The next frame
+    /// must wait until this is ready.
+    pub fn poll_send(&mut self, cx: &mut Context<'_>, frame: &mut [Bytes]) -> Poll<io::Result<()>> {
+        while let Some(first) = frame.iter().position(|piece| !piece.is_empty()) {
+            let socket = Pin::new(&mut self.socket);
+            let mut count = ready!(match &frame[first..] {
+                [only] => socket.poll_write(cx, only),
+                pieces => {
+                    let slices = Vec::from_iter(pieces.iter().map(|it| io::IoSlice::new(it)));
+                    socket.poll_write_vectored(cx, &slices)
+                }
+            })?;
+            if count == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+            for piece in &mut frame[first..] {
+                let sent = count.min(piece.len());
+                bytes::Buf::advance(piece, sent);
+                count -= sent;
             }
             self.has_progressed = true;
         }
@@ -99,7 +111,7 @@ impl Framed {
 impl Channel for Framed {
     fn exchange(&mut self, mut frame: Bytes) -> Pending<'_, Bytes> {
         Box::pin(async move {
-            let sent = poll_fn(|cx| self.poll_send(cx, &mut frame)).await;
+            let sent = poll_fn(|cx| self.poll_send(cx, std::slice::from_mut(&mut frame))).await;
             let response = poll_fn(|cx| self.responses.poll_only(cx, &mut self.socket)).await;
             // If the other side has closed the connection with an alert, only the read says why.
             if !response.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {

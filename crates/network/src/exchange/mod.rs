@@ -119,9 +119,18 @@ impl Exchange {
 
     /// Encodes a request with its length and header.
     pub fn request<Q: Message>(&mut self, version: i16, body: &Q) -> Result<Bytes, EncodeError> {
+        self.write_request(version, body).map(Writer::into_bytes)
+    }
+
+    /// Does the same as [`Self::request`], for a caller that sends the frame in pieces, without a copy.
+    pub fn write_request<Q: Message>(
+        &mut self,
+        version: i16,
+        body: &Q,
+    ) -> Result<Writer, EncodeError> {
         let mut writer = self.header(Q::KEY.unwrap_or_default(), version, Q::is_flexible(version));
         body.encode(&mut writer, version)?;
-        Ok(writer.into_bytes())
+        Ok(writer)
     }
 
     fn header(&mut self, key: i16, version: i16, has_tags: bool) -> Writer {

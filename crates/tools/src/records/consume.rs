@@ -477,6 +477,7 @@ impl Options {
         }
         if !consumer.is_in_group() {
             plan.starts.into_iter().for_each(|(name, offset)| consumer.seek(name, offset));
+            consumer.use_known_leaders()?;
         }
         consumer.send_heartbeats_in_background()?;
         Ok((consumer, plan.gaps_at_end))
