@@ -59,17 +59,45 @@ const ESCAPES: [u8; 256] = {
     table
 };
 
+/// Returns how many bytes at the start of a word certainly need no escape.
+#[expect(clippy::little_endian_bytes, reason = "a borrow must run towards later bytes")]
+#[inline(always)]
+fn plain_prefix(word: [u8; 8]) -> usize {
+    const ONES: u64 = u64::MAX / 255;
+    let word = u64::from_le_bytes(word);
+    // The top bit is set for the first byte that is below the limit, and for none before it.
+    let below = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word;
+    let equal = |word: u64, byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+    let is_c2_or_e2 = equal(word | (ONES * 0x20), 0xe2);
+    let found = below(word, 0x20)
+        | equal(word, b'"')
+        | equal(word, b'\\')
+        | equal(word, 0x7f)
+        | is_c2_or_e2;
+    (found & (ONES * 0x80)).trailing_zeros() as usize / 8
+}
+
 /// Appends text as a string of JSON, with the escapes of serde_json and of [`append_json`].
 pub fn append_json_string(text: &str, out: &mut Vec<u8>) {
     const HEX: &[u8; 16] = b"0123456789abcdef";
     out.push(b'"');
     // The crate is optimised for size, so that each `push` or step of an iterator would be a call.
-    let mut buffer = [0; 128];
+    let mut buffer = [0; 256];
     let bytes = text.as_bytes();
     let mut at = 0;
     while at < bytes.len() {
         let mut filled = 0;
-        while at < bytes.len() && filled < buffer.len() - r"\u0000".len() {
+        while at < bytes.len() && filled < buffer.len() - 16 {
+            if let Some(word) = bytes[at..].first_chunk::<8>()
+                && let Some(room) = buffer[filled..].first_chunk_mut()
+            {
+                *room = *word;
+                let len = plain_prefix(*word);
+                (at, filled) = (at + len, filled + len);
+                if len == word.len() {
+                    continue;
+                }
+            }
             buffer[filled] = bytes[at];
             let escape = ESCAPES[usize::from(bytes[at])];
             if escape == 0 {
@@ -102,7 +130,11 @@ mod tests {
 
     #[test]
     fn both_ways_to_json_escape_each_character_alike() {
-        let text = String::from_iter('\0'..=char::MAX);
+        let mut text = String::from_iter('\0'..=char::MAX);
+        // Each of these stands at every position of a word.
+        for (c, gap) in ('\0'..='\u{2069}').flat_map(|c| (0..9).map(move |gap| (c, gap))) {
+            text.extend(std::iter::repeat_n('x', gap).chain([c]));
+        }
         let (mut direct, mut expected) = (Vec::new(), Vec::new());
         append_json_string(&text, &mut direct);
         append_json(&serde_json::to_string(&text).unwrap(), &mut expected);

@@ -159,6 +159,7 @@ impl TopicCopy {
         });
         if let Some(file) = file {
             file.close()?;
+            files.note_growth(&self.path, &section.bytes)?;
             self.sections.push(section);
         }
         read.map(|()| copy.records - before)

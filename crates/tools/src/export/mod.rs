@@ -10,6 +10,7 @@
 mod applications;
 mod copy;
 mod decode;
+mod early_syncs;
 mod edits;
 mod late;
 mod losses;

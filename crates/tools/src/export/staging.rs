@@ -5,7 +5,7 @@
 //! that to `.export/ready` commits them. They are then moved into place, by the next export if this one is
 //! killed. Meanwhile `topics.txt` is missing, so that no mixture can be loaded.
 //!
-//! Files are synced only by the commit, because some are rewritten before it.
+//! The commit syncs all files, because some are rewritten before it.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write as _};
@@ -16,6 +16,7 @@ use ottla_formats::folder::{ENTRIES, TOPICS, in_file};
 use ottla_system::sys::os::files;
 use ottla_types::{SortedMap, SortedSet};
 
+use super::early_syncs::EarlySyncs;
 use super::edits::{self, Edits};
 use crate::Failure;
 
@@ -28,6 +29,8 @@ const BEFORE_REWRITE: &str = "old";
 const READY: &str = ".export/ready";
 /// It also hides from git what a killed export has left.
 const LOCK: &str = ".export/.gitignore";
+/// A file that grows is synced in the background after each so many bytes.
+const EARLY_SYNC_BYTES: u64 = 16 << 20;
 
 /// Dropping it removes what is not committed.
 pub struct Staging {
@@ -36,6 +39,7 @@ pub struct Staging {
     previous: SortedSet<String>,
     written: SortedSet<String>,
     lock: Option<File>,
+    early_syncs: Option<EarlySyncs>,
 }
 
 pub struct StagedFile {
@@ -76,6 +80,7 @@ impl Staging {
             previous,
             written: SortedSet::new(),
             lock: Some(lock),
+            early_syncs: None,
         })
     }
 
@@ -109,8 +114,18 @@ impl Staging {
         StagedFile::open(self.folder.join(NEW).join(name), File::options().append(true))
     }
 
+    /// Takes note that these bytes of a file have been appended.
+    pub fn note_growth(&mut self, name: &str, bytes: &Range<u64>) -> Result<(), Failure> {
+        if bytes.start / EARLY_SYNC_BYTES < bytes.end / EARLY_SYNC_BYTES {
+            let syncs = self.early_syncs.take().map_or_else(EarlySyncs::start, Ok)?;
+            self.early_syncs.insert(syncs).add(self.folder.join(NEW).join(name));
+        }
+        Ok(())
+    }
+
     /// Makes a file consist of these parts of it. Without any, it is removed.
     pub fn rearrange(&mut self, name: &str, parts: &[Range<u64>]) -> Result<(), Failure> {
+        self.early_syncs.take().map_or(Ok(()), EarlySyncs::finish)?;
         let path = &self.folder.join(NEW).join(name);
         if parts.is_empty() {
             self.written.remove(name);
@@ -206,6 +221,7 @@ impl Staging {
 
     fn decide(&self) -> Result<(), Failure> {
         debug_assert!(self.written.contains(TOPICS));
+        debug_assert!(self.early_syncs.is_none(), "each file that has grown is rearranged");
         let new = &self.folder.join(NEW);
         let mut file = StagedFile::create(new.join(MANIFEST))?;
         self.written.iter().try_for_each(|name| file.write(format!("{name}\n").as_bytes()))?;
@@ -258,7 +274,7 @@ impl StagedFile {
     }
 }
 
-fn sync(path: &Path) -> Result<(), Failure> {
+pub fn sync(path: &Path) -> Result<(), Failure> {
     // Windows syncs only a file that is open for writing.
     at(path, File::options().write(true).open(path).and_then(|file| files::sync(&file)))
 }
