@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyper::header::{CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
-use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
+use ottla_client::producer::{NewRecord, ProducerSettings};
 use ottla_client::{Client, ClientSettings, offsets};
 use ottla_formats::schemas::login::Login;
 use ottla_formats::schemas::{Decoder, RegistryClient, RemoteRegistry, Server};
@@ -13,6 +13,7 @@ use ottla_network::HttpClient;
 use ottla_operations::plan::Mode;
 use ottla_operations::topics::NewTopic;
 use ottla_operations::topics::requests::create_one;
+use ottla_operations::write::{Producer, RecordPlace};
 use ottla_protocol::ErrorCode;
 use ottla_system::sys::clock::{SystemClock, wall_now, within};
 use ottla_types::{SortedMap, TopicPartition};
@@ -63,7 +64,7 @@ pub struct Rule<'r> {
 pub struct Control {
     /// The Kafka client.
     pub client: Client,
-    producers: SortedMap<String, Producer<()>>,
+    producers: SortedMap<String, Producer>,
     runtime: Runtime,
     /// It comes last, so that the connections close before it stops.
     pub broker: Broker,
@@ -107,7 +108,7 @@ impl Control {
     }
 
     /// Returns the producer for a topic of [`Self::ensure_topic`].
-    pub fn producer(&mut self, topic: &str) -> Result<&mut Producer<()>, Error> {
+    pub fn producer(&mut self, topic: &str) -> Result<&mut Producer, Error> {
         self.producers
             .get_mut(topic)
             .ok_or_else(|| Error::Failed(format!("There is no input topic {topic}.")))
@@ -152,7 +153,7 @@ impl Control {
                     Some(record.partition.partition),
                     &new,
                     record.timestamp.unwrap_or(now),
-                    (),
+                    RecordPlace::of_number(0),
                 )?;
             }
             producer.flush()?;

@@ -23,6 +23,9 @@ pub struct Origin {
 /// Each failure can add a pair of headers. The first is of the topic that the record was meant for.
 pub fn origins(headers: &[(&[u8], Option<&[u8]>)]) -> Vec<Origin> {
     let mut found = Vec::<Origin>::new();
+    if headers.is_empty() {
+        return found;
+    }
     for prefix in PREFIXES {
         let named = |end: &'static str| {
             let headers = headers.iter().copied();

@@ -4,7 +4,8 @@
 //! more keys fit than that, it is no chance. Partitions can be added, so keys may fit several numbers.
 
 use ottla_client::partitioner::KeyHash;
-use ottla_types::SortedMap;
+use ottla_system::sys::hash::HashMap;
+use ottla_types::Sort as _;
 use serde::{Deserialize, Serialize};
 
 use super::MAX_PARTITIONS;
@@ -22,8 +23,10 @@ const MANY_KEYS: usize = 10;
 /// Some large number of partitions fits any few keys, so a guess stays below this one.
 const MAX_GUESSED_COUNT: i32 = 64;
 
-/// A key is known by its hashes, in the order of [`KeyHash::ALL`].
+/// These are the hashes of a key, in the order of [`KeyHash::ALL`].
 type Hashes = [u32; 3];
+/// A key is found by two of its hashes, because the third is slow to compute for each record.
+type Keys = HashMap<u64, (Hashes, Newest)>;
 /// A key with its partition.
 type Placed = (Hashes, i32);
 
@@ -47,7 +50,7 @@ pub struct Fit {
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub struct KeySample {
     #[serde(with = "saved_keys")]
-    keys: SortedMap<Hashes, Newest>,
+    keys: Keys,
     /// This is the highest partition of any record so far.
     pub highest: Option<i32>,
     /// A key was in more than one partition.
@@ -56,12 +59,23 @@ pub struct KeySample {
     pub is_out_of_order: bool,
 }
 
-fn hashes(key: &[u8]) -> Hashes {
-    KeyHash::ALL.map(|hash| hash.of(key))
+fn id_of(key: &[u8]) -> u64 {
+    id(KeyHash::Murmur2.of(key), KeyHash::Fnv1a.of(key))
+}
+
+fn id(murmur2: u32, fnv1a: u32) -> u64 {
+    u64::from(murmur2) << 32 | u64::from(fnv1a)
 }
 
 fn fits((hashes, partition): &Placed, hash: KeyHash, count: i32) -> bool {
     hashes[hash as usize].checked_rem(count.unsigned_abs()) == Some(partition.cast_unsigned())
+}
+
+/// Returns the keys with the lowest hashes. They are a fair sample, and the same for each part of an input.
+fn lowest(keys: &Keys, count: usize) -> impl Iterator<Item = &(Hashes, Newest)> {
+    let mut ids = Vec::from_iter(keys.keys().copied());
+    ids.order();
+    ids.into_iter().take(count).map(|id| &keys[&id])
 }
 
 impl KeySample {
@@ -69,10 +83,10 @@ impl KeySample {
     pub fn add(&mut self, key: Option<&[u8]>, partition: i32, timestamp: Option<i64>) {
         self.highest = self.highest.max(Some(partition));
         let Some(key @ [_, ..]) = key else { return };
-        let (hashes, new) = (hashes(key), Newest { partition, timestamp });
+        let (id, new) = (id_of(key), Newest { partition, timestamp });
         let is_full = self.is_full();
-        match self.keys.get_mut(&hashes) {
-            Some(newest) => {
+        match self.keys.get_mut(&id) {
+            Some((_, newest)) => {
                 if newest.partition != partition {
                     self.has_split_key = true;
                     self.is_out_of_order |= timestamp.is_none() || timestamp < newest.timestamp;
@@ -82,7 +96,7 @@ impl KeySample {
                 }
             }
             None if is_full => {}
-            None => _ = self.keys.insert(hashes, new),
+            None => _ = self.keys.insert(id, (KeyHash::ALL.map(|hash| hash.of(key)), new)),
         }
     }
 
@@ -98,11 +112,11 @@ impl KeySample {
 
     /// Returns the partition of this key's newest record.
     pub fn partition_of(&self, key: &[u8]) -> Option<i32> {
-        if self.keys.is_empty() { None } else { Some(self.keys.get(&hashes(key))?.partition) }
+        if self.keys.is_empty() { None } else { Some(self.keys.get(&id_of(key))?.1.partition) }
     }
 
     fn compared(&self) -> Vec<Placed> {
-        self.keys.iter().take(COMPARED_KEYS).map(|(hashes, it)| (*hashes, it.partition)).collect()
+        lowest(&self.keys, COMPARED_KEYS).map(|(hashes, it)| (*hashes, it.partition)).collect()
     }
 
     /// Returns the hash that nearly all keys fit, if they are enough to rule out chance. `count` is
@@ -140,7 +154,7 @@ impl KeySample {
 
     /// Returns true if this hash puts each key where it is, in a topic with `count` partitions.
     pub fn all_fit(&self, hash: KeyHash, count: i32) -> bool {
-        self.keys.iter().all(|(hashes, it)| fits(&(*hashes, it.partition), hash, count))
+        self.keys.values().all(|(hashes, it)| fits(&(*hashes, it.partition), hash, count))
     }
 
     /// Returns the simplest explanation of keys that are too few for [`Self::fit`].
@@ -197,20 +211,18 @@ fn certainty(hits: usize, keys: usize, count: i32) -> f64 {
     term(hits, keys / count) + term(keys - hits, keys - keys / count) - 2.0 * (count / 2.0).ln()
 }
 
-/// The keys with the lowest hashes are a fair sample, and the same ones for each part of an input.
 mod saved_keys {
     use serde::{Deserializer, Serializer};
 
-    use super::{Deserialize, Hashes, Newest, SAVED_KEYS, SortedMap};
-
-    type Keys = SortedMap<Hashes, Newest>;
+    use super::{Deserialize, Hashes, Keys, Newest, SAVED_KEYS, id, lowest};
 
     pub fn serialize<S: Serializer>(keys: &Keys, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(keys.iter().take(SAVED_KEYS))
+        serializer.collect_seq(lowest(keys, SAVED_KEYS))
     }
 
     pub fn deserialize<'d, D: Deserializer<'d>>(deserializer: D) -> Result<Keys, D::Error> {
         let keys = Vec::<(Hashes, Newest)>::deserialize(deserializer)?;
-        Ok(keys.into_iter().take(SAVED_KEYS).collect())
+        let with_id = |key @ ([murmur2, _, fnv1a], _): (Hashes, Newest)| (id(murmur2, fnv1a), key);
+        Ok(keys.into_iter().take(SAVED_KEYS).map(with_id).collect())
     }
 }

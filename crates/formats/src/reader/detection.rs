@@ -141,7 +141,7 @@ impl FirstValue {
 
 /// Returns true for a line that is skipped. One that has only spaces looks the same in an editor.
 pub fn is_empty_line(line: &[u8]) -> bool {
-    line.trim_ascii().is_empty()
+    line.trim_ascii_start().is_empty()
 }
 
 /// Returns true for the title row of the web UI's CSV export, also after a spreadsheet has saved it again.

@@ -24,8 +24,10 @@ impl LineSplitter {
             self.is_after_cr = piece[end] == b'\r';
             if !completes_cr {
                 self.counts.lines += 1;
-                let text = self.pending.end_with(&piece[..end]);
-                let text = text.map(|line| line.strip_suffix(b"\r").unwrap_or(line));
+                let text = match self.pending.end_with(&piece[..end]) {
+                    Ok([line @ .., b'\r']) => Ok(line),
+                    text => text,
+                };
                 take(Item { place: Place::of_line(self.counts.lines), text, schema: None })?;
             }
             piece = &piece[end + 1..];

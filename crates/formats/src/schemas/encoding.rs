@@ -20,6 +20,7 @@ const MAX_VERSIONS: usize = 100;
 /// | base64, null, or a string with a schema id | no | no |
 /// | another string | only if the record names its type | yes |
 /// | other JSON | yes | yes |
+#[inline]
 pub fn is_encodable(part: Part, record: &NewRecord<'_>, form: Form, is_exact: bool) -> bool {
     match form {
         Form::Bytes => false,

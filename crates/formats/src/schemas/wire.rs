@@ -40,6 +40,7 @@ impl Part {
     }
 
     /// [`split`] for this part of a record.
+    #[inline]
     pub fn split<'r>(self, record: &NewRecord<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
         split(self.of(record)?, self.id_header(record))
     }
@@ -56,6 +57,7 @@ impl Part {
         if self == Self::Key { record.key } else { record.value }
     }
 
+    #[inline]
     pub fn of<'r>(self, record: &NewRecord<'r>) -> Option<&'r [u8]> {
         if self == Self::Key { record.key } else { record.value }
     }
@@ -71,6 +73,7 @@ impl Part {
     }
 
     /// Returns the id of this part, unless it is more likely the start of a 64-bit number.
+    #[inline]
     pub fn likely_id<'r>(self, record: &NewRecord<'r>) -> Option<(SchemaId, Cow<'r, [u8]>)> {
         let is_long = self.of(record).is_some_and(|bytes| bytes.len() == size_of::<i64>());
         self.split(record)
@@ -93,6 +96,7 @@ impl Part {
     }
 
     /// The value of its last [header](Self::header).
+    #[inline]
     pub fn id_header<'r>(self, record: &NewRecord<'r>) -> Option<&'r [u8]> {
         record.headers.iter().rfind(|(name, _)| *name == self.header())?.1
     }
@@ -114,6 +118,7 @@ impl fmt::Display for SchemaId {
 }
 
 /// The id of a key or value, and what its schema reads. `None` if it names no schema.
+#[inline]
 pub fn split<'b>(bytes: &'b [u8], header: Option<&[u8]>) -> Option<(SchemaId, Cow<'b, [u8]>)> {
     match header.and_then(take_id) {
         Some((id, [])) => Some((id, bytes.into())),

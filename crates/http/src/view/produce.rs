@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use ottla_client::ClientError;
-use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
+use ottla_client::producer::{NewRecord, ProducerSettings};
 use ottla_formats::reader::JsonRecord;
 use ottla_formats::schemas::{Encoder, Part, RegistryClient};
 use ottla_operations::write::{
-    Buffers, InputRecord, SearchLimit, SourceTopic, WriteError, WriteOptions, WritePlan,
-    content_size,
+    Buffers, InputRecord, Producer, RecordPlace, SearchLimit, SourceTopic, WriteError,
+    WriteOptions, WritePlan, content_size,
 };
 use ottla_schemas::Notation;
 use ottla_security::acl::{Operation, ResourceType};
@@ -123,7 +123,7 @@ impl Form {
     fn check_all(
         &self,
         plan: &mut WritePlan<'_>,
-        producer: &mut Producer<i64>,
+        producer: &mut Producer,
         records: &[(usize, InputRecord<'_>)],
     ) -> Result<Option<i32>, Refusal> {
         let deadline = producer.client().clock().monotonic() + TIMEOUT;
@@ -211,7 +211,7 @@ impl From<WriteError> for Refusal {
 /// Begins a plan that reads only what the user may read. The caller checks the user's right to write.
 pub fn plan<'s>(
     source: &Source<'s>,
-    producer: &mut Producer<i64>,
+    producer: &mut Producer,
     topic: &str,
     options: WriteOptions<'s>,
 ) -> Result<WritePlan<'s>, Refusal> {
@@ -242,7 +242,7 @@ pub fn as_user<'s>(
 /// Returns the topic that records are copied from. The user must be allowed to read it.
 pub fn source_topic(source: &Source<'_>, name: &str) -> Result<SourceTopic, Refusal> {
     let partitions = source.topic(Operation::Read, name)?.partitions.len() as i32;
-    Ok(SourceTopic::read(&source.client, name, partitions)?)
+    Ok(SourceTopic::read(&mut source.client.fork(), name, partitions)?)
 }
 
 /// Returns the sentences in which a plan says what it has chosen.
@@ -300,10 +300,10 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
         return Err(Refusal { status: StatusCode::CONFLICT, ..invalid(doubts.join("; ")) });
     }
     for (number, record) in &records {
-        plan.send(&mut producer, record, *number as i64)?;
+        plan.send(&mut producer, record, RecordPlace::of_number(*number))?;
     }
     producer.flush()?;
-    let gap = plan.finish(&mut producer, SEARCH_LIMIT, 0)?;
+    let gap = plan.finish(&mut producer, SEARCH_LIMIT)?;
     let delivery = flush(producer)?;
     if let Some(error) = delivery.error {
         return Err(undelivered(error, delivery.count, delivery.may_be_stored));
@@ -331,7 +331,7 @@ fn undelivered(error: ClientError, written: usize, may_be_stored: bool) -> Refus
 }
 
 /// The caller checks the user's right to write. Unless it `writes`, the producer only serves a plan.
-pub fn producer(source: &Source<'_>, topic: &str, writes: bool) -> Result<Producer<i64>, Refusal> {
+pub fn producer(source: &Source<'_>, topic: &str, writes: bool) -> Result<Producer, Refusal> {
     let settings = ProducerSettings { is_idempotent: writes, ..producer_settings() };
     Ok(Producer::new(source.client.fork(), topic, settings)?)
 }
@@ -363,14 +363,14 @@ pub struct Delivery {
     error: Option<ClientError>,
 }
 
-pub fn flush(mut producer: Producer<i64>) -> Result<Delivery, Refusal> {
+pub fn flush(mut producer: Producer) -> Result<Delivery, Refusal> {
     producer.flush()?;
     let mut delivery = Delivery::default();
     for outcome in producer.outcomes() {
         match outcome.offset {
             Ok(_) => delivery.count += outcome.tags.len(),
             Err(error) => {
-                delivery.failed.extend(outcome.tags);
+                delivery.failed.extend(outcome.tags.iter().map(|it| it.offset));
                 delivery.may_be_stored |= outcome.may_be_stored;
                 delivery.error.get_or_insert(error);
             }

@@ -7,8 +7,9 @@ use ottla_client::consumer::FetchSettings;
 use ottla_formats::placement::CopyPlacement;
 use ottla_operations::copy::{
     CopyError, CopyOptions, CopyOutcome, CopyPlan, CopySource, CopyTarget, Observer, Ranges,
-    RecordPlace, StepLimit, committed_part,
+    StepLimit, committed_part,
 };
+use ottla_operations::write::RecordPlace;
 use ottla_operations::write::{Choice, WriteOptions};
 use ottla_records::record::Record;
 use ottla_security::acl::Operation;

@@ -7,12 +7,12 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 use hyper::StatusCode;
-use ottla_client::producer::{NewRecord, Producer};
+use ottla_client::producer::NewRecord;
 use ottla_formats::reader::{
     Counts, Item, JsonRecord, Layout, OrderCheck, Place, ReadError, Reader, Unit, without_blanks,
 };
 use ottla_operations::write::{
-    InputRecord, OwnPartitions, Problem, Survey, WriteOptions, WritePlan,
+    InputRecord, OwnPartitions, Problem, Producer, RecordPlace, Survey, WriteOptions, WritePlan,
 };
 use ottla_security::acl::Operation;
 use serde::{Deserialize, Serialize};
@@ -171,7 +171,7 @@ struct Upload<'u, 's> {
     form: &'u Form,
     format: Format,
     plan: WritePlan<'s>,
-    producer: Producer<i64>,
+    producer: Producer,
     order: OrderCheck,
     empty_lines: u32,
     deadline: Duration,
@@ -255,7 +255,7 @@ impl Upload<'_, '_> {
         let Self { plan, producer, response, .. } = self;
         let done = match self.form.check {
             true => plan.check(producer, &input),
-            false => plan.send(producer, &input, response.read as i64 + 1),
+            false => plan.send(producer, &input, RecordPlace::of_number(response.read + 1)),
         };
         done.map_err(|error| error.to_string())?;
         if response.read == 0 {

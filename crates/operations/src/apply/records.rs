@@ -1,7 +1,7 @@
 //! Checks the folder's records before anything changes, and produces those of a new topic.
 
 use ottla_client::Client;
-use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
+use ottla_client::producer::{NewRecord, ProducerSettings};
 use ottla_formats::apply::{ClusterTopic, NewTopic, Risk};
 use ottla_formats::folder::{Folder, Target, Topic};
 use ottla_formats::schemas::Part;
@@ -10,7 +10,7 @@ use ottla_records::batch::HEADER_LEN;
 use ottla_records::record::Record;
 use ottla_types::{SortedMap, Timestamp};
 
-use crate::write::{InputRecord, Problem, WriteOptions, WritePlan};
+use crate::write::{InputRecord, Problem, Producer, RecordPlace, WriteOptions, WritePlan};
 
 /// The most bytes that the length of a record takes in a batch.
 const LENGTH_BYTES: usize = 5;
@@ -111,7 +111,7 @@ pub fn load(
     let options = WriteOptions { raw: Part::BOTH.into(), allowed, ..WriteOptions::default() };
     let mut plan = WritePlan::new(&mut producer, &new.topic, true, None, options)
         .map_err(|it| it.to_string())?;
-    let first_error = |producer: &mut Producer<()>| {
+    let first_error = |producer: &mut Producer| {
         producer
             .outcomes()
             .into_iter()
@@ -130,7 +130,8 @@ pub fn load(
         };
         let mut input = InputRecord::copied(copy, partition, record.timestamp);
         input.is_copy = false;
-        plan.send(&mut producer, &input, ()).map_err(|it| it.to_string())?;
+        let place = RecordPlace { partition, offset: record.offset.0 };
+        plan.send(&mut producer, &input, place).map_err(|it| it.to_string())?;
         first_error(&mut producer)
     })?;
     producer.commit().map_err(|it| it.to_string())?;

@@ -5,7 +5,7 @@ use std::ops::Range;
 use ottla_client::producer::NewRecord;
 use ottla_types::Timestamp;
 
-use super::RecordPlace;
+use crate::write::RecordPlace;
 
 /// A `CopiedRecord` is a record of the source, with its place there.
 pub struct CopiedRecord<'r> {
@@ -70,8 +70,11 @@ impl RecordBuffer {
     pub fn get(&self, index: usize) -> CopiedRecord<'_> {
         let (place, timestamp, fields) = self.records[index].clone();
         let field = |at: usize| self.fields[at].clone().map(|range| &self.bytes[range]);
-        let headers = fields.clone().step_by(2).skip(1);
-        let headers = headers.map(|at| (field(at).unwrap_or_default(), field(at + 1))).collect();
+        let mut headers = Vec::new();
+        for pair in 1..fields.len() / 2 {
+            let at = fields.start + 2 * pair;
+            headers.push((field(at).unwrap_or_default(), field(at + 1)));
+        }
         let record =
             NewRecord { key: field(fields.start), value: field(fields.start + 1), headers };
         CopiedRecord { place, timestamp, record }

@@ -18,7 +18,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use ottla_client::consumer::{CatchUp, FetchSettings};
-use ottla_client::producer::{Producer, ProducerSettings};
+use ottla_client::producer::ProducerSettings;
 use ottla_client::{Client, ClientError};
 use ottla_formats::placement::CopyPlacement;
 use ottla_formats::schemas::RegistryClient;
@@ -26,14 +26,14 @@ use ottla_records::record::Record;
 use ottla_types::{SortedMap, TopicPartition};
 
 use self::buffer::{CopiedRecord, RecordBuffer};
-pub use self::outcome::{CopyError, CopyOutcome, RecordPlace};
+pub use self::outcome::{CopyError, CopyOutcome};
 use self::reader::{Next, SourceReader};
 pub use self::schema_ids::Registries;
 use self::schema_ids::SchemaIds;
 use self::topics::SourceConfigs;
 pub use self::topics::committed_part;
 use crate::write::{
-    Buffers, Choice, InputRecord, Problem, Refusal, SourceTopic, WriteOptions, WritePlan,
+    Buffers, Choice, InputRecord, Problem, Producer, Refusal, SourceTopic, WriteOptions, WritePlan,
 };
 
 /// The plan checks about this many bytes of records before anything is written.
@@ -128,7 +128,7 @@ pub struct CopyPlan<'p> {
 
 /// The half of a copy that faces the target.
 struct Writer<'p> {
-    producer: Producer<RecordPlace>,
+    producer: Producer,
     plan: WritePlan<'p>,
     ids: Option<SchemaIds>,
     is_dry_run: bool,
@@ -155,7 +155,7 @@ impl<'p> CopyPlan<'p> {
             source.catch_ups.clear();
         }
         let configs = SourceConfigs::read(&mut source)?;
-        let placed = SourceTopic::read(&source.client, &source.topic, source.partitions);
+        let placed = SourceTopic::read(&mut source.client, &source.topic, source.partitions);
         let shares_registry = options.registries.is_none();
         let placed = SourceTopic {
             shares_cluster,
@@ -314,10 +314,11 @@ impl Writer<'_> {
         if self.producer.client().is_stopping() {
             return Err(CopyError::Interrupted);
         }
-        let (mut rewritten, mut unused) = (Buffers::default(), Buffers::default());
-        let (mut input, stored_key) =
-            (InputRecord::copied(record.clone(), place.partition, timestamp), record.key);
+        let mut rewritten;
+        let stored_key = record.key;
+        let mut input = InputRecord::copied(record, place.partition, timestamp);
         if let Some(ids) = &mut self.ids {
+            rewritten = Buffers::default();
             ids.rewrite(&mut input.record, &mut rewritten)?;
             let is_kept = self.plan.copy_placement() == Some(CopyPlacement::Keep);
             if is_kept && input.record.key != stored_key && self.producer.partition_count() > 1 {
@@ -330,7 +331,7 @@ impl Writer<'_> {
             }
         }
         let done = match self.is_dry_run {
-            true => self.plan.place(&mut self.producer, &input, &mut unused).map(drop),
+            true => self.plan.place(&mut self.producer, &input, &mut Buffers::default()).map(drop),
             false => self.plan.send(&mut self.producer, &input, place),
         };
         done.map_err(|error| CopyError::at(place, error))?;

@@ -6,16 +6,7 @@ use ottla_formats::placement::CopyPlacement;
 use ottla_formats::schemas::{Part, RegistryError, SchemaId};
 
 use super::Ranges;
-use crate::write::{Choice, Refusal, WriteError};
-
-/// A `RecordPlace` says where a record is in the source.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RecordPlace {
-    /// This is its partition.
-    pub partition: i32,
-    /// This is its offset.
-    pub offset: i64,
-}
+use crate::write::{Choice, RecordPlace, Refusal, WriteError};
 
 /// What a copy has done, or what it would do in a dry run.
 #[derive(Debug, Default)]

@@ -13,7 +13,8 @@ use ottla_client::fetch::Fetched;
 use ottla_types::TopicPartition;
 
 use super::buffer::{CopiedRecord, RecordBuffer};
-use super::{CopySource, Observer, Ranges, RecordPlace};
+use super::{CopySource, Observer, Ranges};
+use crate::write::RecordPlace;
 
 /// A merge asks for about this many bytes of all partitions together, and at least the minimum of each.
 const MERGE_BYTES: i32 = 16 << 20;

@@ -7,7 +7,7 @@
 //! | exists | all plain | written as it is |
 //! | exists | mixed, or unreadable | refused |
 
-use ottla_client::producer::{NewRecord, Producer};
+use ottla_client::producer::NewRecord;
 use ottla_formats::key_type::KeyType;
 use ottla_formats::reader::Form;
 use ottla_formats::schemas::{
@@ -19,7 +19,7 @@ use ottla_types::SortedSet;
 
 use super::outcome::Findings;
 use super::recent_schemas::RecentSchema;
-use super::{Buffers, Choice, InputRecord, Problem, Result, WritePlan};
+use super::{Buffers, Choice, InputRecord, Problem, Producer, Result, WritePlan};
 
 /// What the registry has for the topic.
 pub(super) struct Subjects<'p> {
@@ -29,6 +29,8 @@ pub(super) struct Subjects<'p> {
     failure: Option<RegistryError>,
     /// These say for keys and values whether the topic has a subject, once that was asked.
     exist: [Option<bool>; 2],
+    /// These say for keys and values that neither a subject nor a recent record has a schema for them.
+    lacks_schema: [bool; 2],
     /// These are made on demand, because stored bytes need none.
     encoders: [Option<Encoder>; 2],
     pub types: TypeEncoders,
@@ -48,6 +50,7 @@ impl<'p> Subjects<'p> {
             registry,
             failure: None,
             exist: [None; 2],
+            lacks_schema: [false; 2],
             encoders: [None, None],
             types: TypeEncoders::new(notation),
             seen_types: Default::default(),
@@ -77,7 +80,7 @@ impl<'p> Subjects<'p> {
 
 impl WritePlan<'_> {
     /// Returns true if typed keys or values are read as JSON for a schema.
-    pub fn encodes<T>(&mut self, producer: &mut Producer<T>, part: Part) -> bool {
+    pub fn encodes(&mut self, producer: &mut Producer, part: Part) -> bool {
         self.options.encoders.iter().any(|it| it.part() == part)
             || !self.options.raw.contains(&part)
                 && match self.subjects.has(&self.topic.name, part) {
@@ -87,11 +90,7 @@ impl WritePlan<'_> {
     }
 
     /// Fails if the records of an Avro container with this schema would change.
-    pub fn check_container<T>(
-        &mut self,
-        producer: &mut Producer<T>,
-        writer: &Schema,
-    ) -> Result<()> {
+    pub fn check_container(&mut self, producer: &mut Producer, writer: &Schema) -> Result<()> {
         let named = self.options.encoders.iter().position(|it| it.part() == Part::Value);
         let encoder = match named {
             Some(index) => Some(&self.options.encoders[index]),
@@ -108,13 +107,18 @@ impl WritePlan<'_> {
     }
 
     /// Returns true if the topic has records, and this part of each recent one has no schema id.
-    pub(super) fn is_plain<T>(&mut self, producer: &mut Producer<T>, part: Part) -> Result<bool> {
+    pub(super) fn is_plain(&mut self, producer: &mut Producer, part: Part) -> Result<bool> {
         let recent = self.topic.recent(producer)?;
         Ok(recent.has_plain[part as usize] && !recent.has_ids(part))
     }
 
     /// A user who may not see subjects can still write, but an outage must not turn the schemas off.
     pub(super) fn judge_registry(&mut self) -> Result<()> {
+        if self.subjects.failure.is_none() { Ok(()) } else { self.judge_failure() }
+    }
+
+    #[cold]
+    fn judge_failure(&mut self) -> Result<()> {
         let failure = self.subjects.failure.take();
         let Some(error) = failure.filter(|_| self.options.expects_registry) else { return Ok(()) };
         if !error.is_outage() || matches!(error, RegistryError::Refused { status: 401, .. }) {
@@ -131,13 +135,16 @@ impl WritePlan<'_> {
     }
 
     /// Returns the record with the bytes that are stored.
-    pub(super) fn encode<'r, T>(
+    pub(super) fn encode<'r>(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         input: &InputRecord<'r>,
         [key, value]: &'r mut Buffers,
     ) -> Result<NewRecord<'r>> {
-        let mut record = input.record.clone();
+        let NewRecord { key: typed_key, value: typed_value, headers } = &input.record;
+        // Even an empty list takes long to clone.
+        let headers = if headers.is_empty() { Vec::new() } else { headers.clone() };
+        let mut record = NewRecord { key: *typed_key, value: *typed_value, headers };
         if let Some(number) = self.numeric_key(producer, input)? {
             *key = number;
             record.key = Some(key);
@@ -151,9 +158,9 @@ impl WritePlan<'_> {
     }
 
     /// Returns the bytes of a key whose type the record, the user or the topic's other keys give.
-    fn numeric_key<T>(
+    fn numeric_key(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         input: &InputRecord<'_>,
     ) -> Result<Option<Vec<u8>>> {
         let part = input.parts[Part::Key as usize];
@@ -181,20 +188,23 @@ impl WritePlan<'_> {
         kind.encode(key).map(Some).map_err(|reason| Problem::Invalid.error(reason))
     }
 
-    fn encode_part<'r, T>(
+    fn encode_part<'r>(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         input: &InputRecord<'_>,
         part: Part,
         record: &mut NewRecord<'r>,
         buffer: &'r mut Vec<u8>,
     ) -> Result<()> {
         let index = part as usize;
+        let own_type = input.parts[index].type_name;
+        if self.subjects.lacks_schema[index] && own_type.is_none() {
+            return self.judge_registry();
+        }
         let named = self.options.encoders.iter().position(|it| it.part() == part);
         if named.is_none() && (self.options.raw.contains(&part) || !input.is_encodable(part)) {
             return Ok(());
         }
-        let own_type = input.parts[index].type_name;
         let text = part.of(record).unwrap_or_default();
         let recent = match named {
             Some(_) => None,
@@ -203,7 +213,13 @@ impl WritePlan<'_> {
         let subject = match named.or(recent) {
             Some(_) => None,
             None => match self.choose_subject(producer, part, own_type)? {
-                None => return Ok(()),
+                None => {
+                    let Subjects { exist, recent, lacks_schema, .. } = &mut self.subjects;
+                    lacks_schema[index] = exist[index] == Some(false)
+                        && recent[index].as_ref().is_some_and(Vec::is_empty)
+                        && self.options.types[index].is_none();
+                    return Ok(());
+                }
                 subject => subject,
             },
         };
@@ -242,9 +258,9 @@ impl WritePlan<'_> {
     }
 
     /// Returns the subject with which this part is encoded, and makes its encoder ready.
-    fn choose_subject<T>(
+    fn choose_subject(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         part: Part,
         own_type: Option<&str>,
     ) -> Result<Option<String>> {

@@ -5,6 +5,23 @@ use ottla_formats::reader::{Form, JsonRecord};
 use ottla_formats::schemas::{Part, is_encodable};
 use ottla_types::Timestamp;
 
+/// A `RecordPlace` says where a record is in its source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RecordPlace {
+    /// This is its partition, or 0 in a file.
+    pub partition: i32,
+    /// This is its offset, or its number in a file.
+    pub offset: i64,
+}
+
+impl RecordPlace {
+    /// Returns the place of the line or item with this number.
+    #[inline]
+    pub fn of_number(number: usize) -> Self {
+        Self { partition: 0, offset: number as i64 }
+    }
+}
+
 /// A record that is to be written.
 #[derive(Clone)]
 pub struct InputRecord<'r> {

@@ -21,7 +21,7 @@ mod source;
 mod tombstones;
 mod topic;
 
-use ottla_client::producer::{NewRecord, Producer, max_size};
+use ottla_client::producer::{NewRecord, max_size};
 use ottla_formats::key_type::KeyType;
 use ottla_formats::placement::CopyPlacement;
 use ottla_formats::reader::{DECODING_DOUBTS, JsonRecord, LIKELY_SECONDS, REVERSED};
@@ -33,7 +33,7 @@ use ottla_schemas::Notation;
 use ottla_types::Timestamp;
 
 use self::encoding::Subjects;
-pub use self::input::InputRecord;
+pub use self::input::{InputRecord, RecordPlace};
 use self::outcome::Findings;
 pub use self::outcome::{Choice, Problem, Refusal, WriteError};
 use self::partitions::Copies;
@@ -44,6 +44,9 @@ pub use self::topic::METADATA_MAX_AGE;
 use self::topic::Topic;
 
 type Result<T, E = WriteError> = std::result::Result<T, E>;
+
+/// The producer of a plan. It is not generic, so that the way of each record is compiled once, in this crate.
+pub type Producer = ottla_client::producer::Producer<RecordPlace>;
 
 /// Returns true if the user may read the topic with this name.
 pub type MayRead<'p> = Box<dyn Fn(&str) -> bool + 'p>;
@@ -125,8 +128,8 @@ pub struct WritePlan<'p> {
 impl<'p> WritePlan<'p> {
     /// Begins a plan for the producer's topic. Without a registry, nothing is encoded unless the options
     /// have an encoder.
-    pub fn new<T>(
-        producer: &mut Producer<T>,
+    pub fn new(
+        producer: &mut Producer,
         topic: &str,
         exists: bool,
         registry: Option<RegistryClient<'p>>,
@@ -156,22 +159,22 @@ impl<'p> WritePlan<'p> {
     }
 
     /// Checks a record, and takes note of what it tells about the input.
-    pub fn check<T>(&mut self, producer: &mut Producer<T>, input: &InputRecord<'_>) -> Result<()> {
-        self.encode_and_check(producer, input, &mut Buffers::default())?;
+    pub fn check(&mut self, producer: &mut Producer, input: &InputRecord<'_>) -> Result<()> {
+        self.encode_and_check(producer, input, &mut [Vec::new(), Vec::new()])?;
         self.checked += 1;
         Ok(())
     }
 
     /// Decides what depends on all records so far. `is_whole` is false if more will follow.
-    pub fn decide<T>(&mut self, producer: &mut Producer<T>, is_whole: bool) -> Result<()> {
+    pub fn decide(&mut self, producer: &mut Producer, is_whole: bool) -> Result<()> {
         self.copies.is_whole = Some(is_whole);
         self.decide_copies(producer)
     }
 
     /// Returns a record's bytes, partition and timestamp, without changing anything.
-    pub fn place<'r, T>(
+    pub fn place<'r>(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         input: &InputRecord<'r>,
         buffers: &'r mut Buffers,
     ) -> Result<PlacedRecord<'r>> {
@@ -182,15 +185,15 @@ impl<'p> WritePlan<'p> {
 
     /// Passes a record to the producer. A missing topic is created first, with the partitions and the
     /// configs that the records need.
-    pub fn send<T>(
+    pub fn send(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         input: &InputRecord<'_>,
-        tag: T,
+        place: RecordPlace,
     ) -> Result<()> {
-        let mut buffers = Buffers::default();
+        let mut buffers = [Vec::new(), Vec::new()];
         let record = self.accept(producer, input, &mut buffers)?;
-        let (timestamp, now) = (self.timestamp(input), producer.client().clock().wall());
+        let timestamp = self.timestamp(input);
         if self.topic.is_new {
             self.open(producer)?;
             self.topic.add_partitions(producer, &mut self.findings)?;
@@ -201,18 +204,19 @@ impl<'p> WritePlan<'p> {
         }
         if !self.leaves_to_search(producer, input, &record)? {
             let partition = self.partition(producer, input, record.key)?;
-            producer.send_to(partition, &record, timestamp.unwrap_or(now), tag)?;
+            let timestamp = timestamp.unwrap_or_else(|| producer.time());
+            producer.send_to(partition, &record, timestamp, place)?;
         }
         Ok(())
     }
 
     /// Connects to the topic. The broker creates it if it is missing.
-    pub fn open<T>(&mut self, producer: &mut Producer<T>) -> Result<()> {
+    pub fn open(&mut self, producer: &mut Producer) -> Result<()> {
         self.topic.open(producer, self.options.partition, &mut self.findings)
     }
 
     /// Fails if the topic is missing and would not be created as the records need it. It changes nothing.
-    pub fn preview_open<T>(&self, producer: &Producer<T>) -> Result<()> {
+    pub fn preview_open(&self, producer: &Producer) -> Result<()> {
         self.topic.preview_open(producer, self.options.partition)
     }
 
@@ -231,6 +235,11 @@ impl<'p> WritePlan<'p> {
         self.copies.placement
     }
 
+    /// Returns true if [`Self::take_choices`] has any.
+    pub fn has_choices(&self) -> bool {
+        self.findings.has_choices()
+    }
+
     /// Returns the choices that were made since the last call. Each is reported once.
     pub fn take_choices(&mut self) -> Vec<Choice> {
         self.findings.take_choices()
@@ -241,9 +250,9 @@ impl<'p> WritePlan<'p> {
         std::mem::take(&mut self.findings.refusals)
     }
 
-    fn accept<'r, T>(
+    fn accept<'r>(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         input: &InputRecord<'r>,
         buffers: &'r mut Buffers,
     ) -> Result<NewRecord<'r>> {
@@ -256,9 +265,9 @@ impl<'p> WritePlan<'p> {
         Ok(record)
     }
 
-    fn encode_and_check<'r, T>(
+    fn encode_and_check<'r>(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         input: &InputRecord<'r>,
         buffers: &'r mut Buffers,
     ) -> Result<NewRecord<'r>> {
@@ -285,7 +294,7 @@ impl<'p> WritePlan<'p> {
     }
 
     /// Checks what the fields of a JSON record say about it.
-    fn check_fields<T>(&mut self, producer: &mut Producer<T>, json: &JsonRecord) -> Result<()> {
+    fn check_fields(&mut self, producer: &mut Producer, json: &JsonRecord) -> Result<()> {
         for doubt in &json.doubts {
             if !(DECODING_DOUBTS.contains(doubt) && self.encodes(producer, Part::Value)) {
                 let problem = if *doubt == REVERSED { Problem::Order } else { Problem::Inexact };
@@ -311,7 +320,7 @@ impl<'p> WritePlan<'p> {
         Ok(())
     }
 
-    fn check_size<T>(&mut self, producer: &mut Producer<T>, record: &NewRecord<'_>) -> Result<()> {
+    fn check_size(&mut self, producer: &mut Producer, record: &NewRecord<'_>) -> Result<()> {
         let settings = producer.settings();
         let (size, request_limit) = (HEADER_LEN + max_size(record), settings.max_request_size);
         let (setting, limit) = match settings.compression.codec {
@@ -334,11 +343,11 @@ impl<'p> WritePlan<'p> {
         input.timestamp.filter(|_| !self.options.uses_current_time)
     }
 
-    fn check_timestamp<T>(&mut self, producer: &mut Producer<T>, time: Timestamp) -> Result<()> {
+    fn check_timestamp(&mut self, producer: &mut Producer, time: Timestamp) -> Result<()> {
         let timestamps = self.topic.timestamps(producer)?;
         if matches!(timestamps, Timestamps::Replaced(_)) {
             self.findings.choose(Choice::AppendTime);
-        } else if let Some(reason) = timestamps.problem(time, producer.client().clock().wall()) {
+        } else if let Some(reason) = timestamps.problem(time, producer.time()) {
             self.findings.refuse(Problem::Expired, || reason)?;
         }
         Ok(())

@@ -222,6 +222,10 @@ impl Findings {
         }
     }
 
+    pub fn has_choices(&self) -> bool {
+        self.reported < self.choices.len()
+    }
+
     pub fn take_choices(&mut self) -> Vec<Choice> {
         let start = std::mem::replace(&mut self.reported, self.choices.len());
         self.choices[start..].to_vec()

@@ -6,11 +6,11 @@
 //! 4. the rules for keys in [`ottla_formats::placement`].
 
 use ottla_client::partitioner::KeyHash;
-use ottla_client::producer::{NewRecord, Partitioner, Producer};
+use ottla_client::producer::{NewRecord, Partitioner};
 use ottla_formats::dead_letters::origins;
 use ottla_formats::placement::{CopyPlacement, CopySource, KeyRule, MAX_PARTITIONS, place_copies};
 
-use super::{Choice, InputRecord, OwnPartitions, Problem, Result, WritePlan};
+use super::{Choice, InputRecord, OwnPartitions, Problem, Producer, Result, WritePlan};
 
 /// The decision about the records that are copies.
 #[derive(Default)]
@@ -35,7 +35,7 @@ enum Destination {
 }
 
 impl WritePlan<'_> {
-    fn destination<T>(&mut self, producer: &Producer<T>, input: &InputRecord<'_>) -> Destination {
+    fn destination(&mut self, producer: &Producer, input: &InputRecord<'_>) -> Destination {
         let own = match (self.options.partition, input.partition) {
             (Some(partition), _) => return Destination::Chosen(partition),
             (None, Some(own)) => own,
@@ -52,11 +52,7 @@ impl WritePlan<'_> {
 
     /// Returns the partition that a dead letter has left, if that was one of this topic. A topic with the
     /// same name in another cluster is another topic.
-    fn original_partition<T>(
-        &mut self,
-        producer: &Producer<T>,
-        input: &InputRecord<'_>,
-    ) -> Option<i32> {
+    fn original_partition(&mut self, producer: &Producer, input: &InputRecord<'_>) -> Option<i32> {
         let mut all = origins(&input.record.headers).into_iter();
         let origin = all.find(|it| it.topic == self.topic.name && !self.topic.is_new)?;
         let shares_cluster = match &self.options.source {
@@ -66,9 +62,9 @@ impl WritePlan<'_> {
         origin.partition.filter(|it| shares_cluster && *it < producer.partition_count())
     }
 
-    pub(super) fn check_partition<T>(
+    pub(super) fn check_partition(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         input: &InputRecord<'_>,
         record: &NewRecord<'_>,
     ) -> Result<()> {
@@ -99,9 +95,9 @@ impl WritePlan<'_> {
         Ok(())
     }
 
-    pub(super) fn partition<T>(
+    pub(super) fn partition(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         input: &InputRecord<'_>,
         key: Option<&[u8]>,
     ) -> Result<Option<i32>> {
@@ -138,24 +134,20 @@ impl WritePlan<'_> {
     }
 
     /// Returns true if the topic's keys decide, and do not tell where this one belongs.
-    pub(super) fn is_guess<T>(
-        &mut self,
-        producer: &mut Producer<T>,
-        key: Option<&[u8]>,
-    ) -> Result<bool> {
+    pub(super) fn is_guess(&mut self, producer: &mut Producer, key: Option<&[u8]>) -> Result<bool> {
         let Some(key) = key.filter(|_| self.asks_topic(producer)) else { return Ok(false) };
         let keys = &self.topic.recent_keys(producer)?.keys;
         Ok(keys.is_custom() && keys.is_new(key))
     }
 
-    fn asks_topic<T>(&self, producer: &Producer<T>) -> bool {
+    fn asks_topic(&self, producer: &Producer) -> bool {
         producer.settings().partitioner == Partitioner::Default
             && (self.topic.is_new || producer.partition_count() > 1)
     }
 
-    fn partition_by_key<T>(
+    fn partition_by_key(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         key: Option<&[u8]>,
         fallback: KeyHash,
     ) -> Result<Option<i32>> {
@@ -195,7 +187,7 @@ impl WritePlan<'_> {
     }
 
     /// Decides again when the keys of a stream have doubled, and fails if the first decision was wrong.
-    pub(super) fn review_copies<T>(&mut self, producer: &mut Producer<T>) -> Result<()> {
+    pub(super) fn review_copies(&mut self, producer: &mut Producer) -> Result<()> {
         let keys = &self.options.survey.keys;
         let is_due = keys.len() > 2 * self.copies.known_keys
             || self.copies.placement.is_none()
@@ -208,7 +200,7 @@ impl WritePlan<'_> {
         self.check_moved_keys()
     }
 
-    pub(super) fn decide_copies<T>(&mut self, producer: &mut Producer<T>) -> Result<()> {
+    pub(super) fn decide_copies(&mut self, producer: &mut Producer) -> Result<()> {
         let has_copies =
             self.options.source.is_some() || self.options.survey.keys.highest.is_some();
         if !has_copies || self.options.partition.is_some() {
@@ -246,7 +238,7 @@ impl WritePlan<'_> {
         self.options.source.is_some() || self.options.survey.keys.len() > 0
     }
 
-    fn target_hash<T>(&mut self, producer: &mut Producer<T>) -> Result<Option<KeyHash>> {
+    fn target_hash(&mut self, producer: &mut Producer) -> Result<Option<KeyHash>> {
         if !self.needs_topics() || producer.partition_count() <= 1 {
             return Ok(None);
         }
@@ -257,9 +249,9 @@ impl WritePlan<'_> {
         Ok(recent.keys.hash())
     }
 
-    fn choose_placement<T>(
+    fn choose_placement(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         target_hash: Option<KeyHash>,
     ) -> Result<CopyPlacement> {
         let needs_topics = self.needs_topics();

@@ -3,12 +3,11 @@
 //! A key's schema id is a part of its bytes, so a newer version makes it another key. And a topic can have
 //! encoded records without a subject of its own, as a copy within one registry has.
 
-use ottla_client::producer::Producer;
 use ottla_formats::schemas::encoder::Framing;
 use ottla_formats::schemas::{Encoder, Part, RegistryClient, RegistryError, SchemaId};
 use ottla_schemas::{Format, Notation};
 
-use super::{Choice, Problem, Result, WritePlan};
+use super::{Choice, Problem, Producer, Result, WritePlan};
 
 /// A schema that recent records have.
 pub(super) struct RecentSchema {
@@ -48,9 +47,9 @@ impl RecentSchema {
 impl WritePlan<'_> {
     /// Returns the schemas of the topic's recent records, in the order of their ids. If the topic has a
     /// subject, only its earlier versions count.
-    pub(super) fn recent_schemas<T>(
+    pub(super) fn recent_schemas(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         part: Part,
     ) -> Result<&[RecentSchema]> {
         if self.subjects.recent[part as usize].is_none() {
@@ -60,9 +59,9 @@ impl WritePlan<'_> {
         Ok(self.subjects.recent[part as usize].as_deref().unwrap_or_default())
     }
 
-    fn load_recent_schemas<T>(
+    fn load_recent_schemas(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         part: Part,
     ) -> Result<Vec<RecentSchema>> {
         let has_subject = self.subjects.has(&self.topic.name, part);
@@ -95,9 +94,9 @@ impl WritePlan<'_> {
 
     /// Returns the position among [`Self::recent_schemas`] of the one that encodes this text, or `None` if
     /// the topic's subjects decide.
-    pub(super) fn choose_recent_schema<T>(
+    pub(super) fn choose_recent_schema(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         part: Part,
         own_type: Option<&str>,
         text: &[u8],

@@ -1,12 +1,11 @@
 //! Checks the keys and values that are stored as they are: the topic's consumers must be able to read them.
 
-use ottla_client::producer::Producer;
 use ottla_formats::dead_letters::origins;
 use ottla_formats::key_type::KeyType;
 use ottla_formats::schemas::{NO_SCHEMA, Part, SchemaId};
 use ottla_types::SortedSet;
 
-use super::{InputRecord, Problem, Result, WritePlan};
+use super::{InputRecord, Problem, Producer, Result, WritePlan};
 
 /// Binary data can look like a new schema id in each record, so only this many ids are remembered.
 const MAX_KNOWN_IDS: usize = 1000;
@@ -20,9 +19,9 @@ fn remember<T: Ord>(checked: &mut SortedSet<T>, id: T) {
 }
 
 impl WritePlan<'_> {
-    pub(super) fn check_stored_bytes<T>(
+    pub(super) fn check_stored_bytes(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         input: &InputRecord<'_>,
         part: Part,
     ) -> Result<()> {
@@ -53,9 +52,9 @@ impl WritePlan<'_> {
 
     /// A valid id is right if the topic's subjects have its type, if the topic has such records, or if the
     /// record comes from it.
-    fn check_type<T>(
+    fn check_type(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         input: &InputRecord<'_>,
         part: Part,
         (id, payload): (SchemaId, &[u8]),
@@ -91,9 +90,9 @@ impl WritePlan<'_> {
     }
 
     /// Bytes without a schema are right if the topic has such records, or if they come from it.
-    fn check_plain<T>(
+    fn check_plain(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         input: &InputRecord<'_>,
         part: Part,
     ) -> Result<()> {
@@ -121,9 +120,9 @@ impl WritePlan<'_> {
         })
     }
 
-    fn check_id<T>(
+    fn check_id(
         &mut self,
-        producer: &Producer<T>,
+        producer: &Producer,
         input: &InputRecord<'_>,
         part: Part,
         (id, payload): (SchemaId, &[u8]),

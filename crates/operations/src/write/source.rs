@@ -1,15 +1,15 @@
 //! Where the records of a copy come from.
 
 use ottla_client::partitioner::KeyHash;
-use ottla_client::producer::{Producer, ProducerSettings};
+use ottla_client::producer::ProducerSettings;
 use ottla_client::{Client, ClientError, check};
 use ottla_formats::origin::has_record;
 use ottla_formats::placement::KeySample;
 use ottla_formats::reader::JsonRecord;
 use serde::{Deserialize, Serialize};
 
-use super::WritePlan;
 use super::topic::Recent;
+use super::{Producer, WritePlan};
 
 /// A topic that records are copied from.
 #[derive(Clone, Debug)]
@@ -28,15 +28,17 @@ pub struct SourceTopic {
 
 impl SourceTopic {
     /// Reads the recent keys of a topic that exists, and takes it for one of the target's cluster.
-    pub fn read(client: &Client, name: &str, partitions: i32) -> Result<Self, ClientError> {
+    pub fn read(client: &mut Client, name: &str, partitions: i32) -> Result<Self, ClientError> {
         let mut hash = None;
         if partitions > 1 {
             let max_block = client.api_timeout();
             let settings =
                 ProducerSettings { is_idempotent: false, max_block, ..Default::default() };
-            let mut reader = Producer::<()>::new(client.fork(), name, settings)?;
+            let mut reader = Producer::new(client.lend(), name, settings)?;
+            reader.use_known_leaders();
             reader.connect()?;
             hash = Recent::read(&mut reader)?.keys.hash();
+            reader.close(client);
         }
         Ok(Self {
             name: name.to_owned(),
@@ -79,7 +81,7 @@ impl Survey {
 
 impl WritePlan<'_> {
     /// Returns what is known about the input, for a plan that continues with it.
-    pub fn take_survey<T>(&mut self, producer: &Producer<T>) -> Survey {
+    pub fn take_survey(&mut self, producer: &Producer) -> Survey {
         self.own_source_count(producer.client());
         Survey {
             target_keys: self.topic.take_earlier_keys(),

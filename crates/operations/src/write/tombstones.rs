@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ottla_client::consumer::{FetchSettings, RangeReader};
 use ottla_client::offsets::log_offsets;
-use ottla_client::producer::{NewRecord, Producer};
+use ottla_client::producer::NewRecord;
 use ottla_client::{Client, ClientError};
 use ottla_formats::key_type::KeyType;
 use ottla_formats::schemas::wire::split;
@@ -16,7 +16,7 @@ use ottla_formats::schemas::{Part, RegistryError, SchemaId};
 use ottla_protocol::ErrorCode;
 use ottla_types::{SortedMap, SortedSet, TopicPartition};
 
-use super::{Choice, InputRecord, Result, WritePlan};
+use super::{Choice, InputRecord, Producer, RecordPlace, Result, WritePlan};
 
 /// The keys that are searched for may take this much memory. Each counts for this much more than its bytes.
 const MAX_KEY_BYTES: usize = 64 << 20;
@@ -61,9 +61,9 @@ impl DeletedKeys {
 
 impl WritePlan<'_> {
     /// Takes note of a key that is to be deleted. Returns true if only the search can find its partition.
-    pub(super) fn leaves_to_search<T>(
+    pub(super) fn leaves_to_search(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         input: &InputRecord<'_>,
         record: &NewRecord<'_>,
     ) -> Result<bool> {
@@ -102,11 +102,10 @@ impl WritePlan<'_> {
     /// deleted keys, and sends a tombstone wherever one still has a value. The caller flushes the producer
     /// before and after this. Returns the reason if the search has ended early, so that a key may still have
     /// a value.
-    pub fn finish<T: Clone>(
+    pub fn finish(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         limit: SearchLimit,
-        tag: T,
     ) -> Result<Option<String>> {
         let keys = std::mem::take(&mut self.deleted);
         let Some(headers) = &keys.headers else { return Ok(None) };
@@ -138,7 +137,7 @@ impl WritePlan<'_> {
         for (partition, key) in &alive {
             let record = NewRecord { key: Some(key), value: None, headers: headers.clone() };
             let now = producer.client().clock().wall();
-            producer.send_to(Some(*partition), &record, now, tag.clone())?;
+            producer.send_to(Some(*partition), &record, now, RecordPlace::of_number(0))?;
         }
         Ok(gap)
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_client::producer::{Producer, SampleSize};
+use ottla_client::producer::SampleSize;
 use ottla_client::{Client, ClientError};
 use ottla_formats::key_type::KeyType;
 use ottla_formats::placement::{KeyPlacer, KeySample, MAX_PARTITIONS};
@@ -14,7 +14,7 @@ use ottla_protocol::ErrorCode;
 use ottla_types::{SortedMap, Timestamp};
 
 use super::outcome::Findings;
-use super::{Choice, Problem, Result};
+use super::{Choice, Problem, Producer, Result};
 use crate::configs::{self, Resource};
 use crate::plan::Mode;
 use crate::topics::requests::{NewPartitions, add_partitions, create_one};
@@ -51,7 +51,7 @@ pub(super) struct Recent {
 }
 
 impl Recent {
-    pub fn read<T>(producer: &mut Producer<T>) -> Result<Self, ClientError> {
+    pub fn read(producer: &mut Producer) -> Result<Self, ClientError> {
         let first = Self::sample(producer, FIRST_SAMPLE)?;
         let has_keys = first.has_ids(Part::Key) || first.has_plain[Part::Key as usize];
         if first.is_cut && has_keys && first.keys.hash().is_none() && producer.partition_count() > 1
@@ -66,7 +66,7 @@ impl Recent {
         Ok(first)
     }
 
-    fn sample<T>(producer: &mut Producer<T>, size: SampleSize) -> Result<Self, ClientError> {
+    fn sample(producer: &mut Producer, size: SampleSize) -> Result<Self, ClientError> {
         let (mut recent, mut sample, mut key_types) =
             (Self::default(), KeySample::default(), Vec::new());
         let gaps = producer.recent_records(size, &mut |record, partition| {
@@ -104,7 +104,7 @@ impl Recent {
     }
 
     fn key_outage(&self) -> Option<ClientError> {
-        self.outage.clone().filter(|_| self.keys.hash().is_none())
+        self.outage.as_ref().filter(|_| self.keys.hash().is_none()).cloned()
     }
 
     pub fn has_ids(&self, part: Part) -> bool {
@@ -159,9 +159,9 @@ impl Topic {
     }
 
     /// Connects the producer, unless that was done. All records go to `partition`, if it is given.
-    pub fn open<T>(
+    pub fn open(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         partition: Option<i32>,
         findings: &mut Findings,
     ) -> Result<()> {
@@ -184,7 +184,7 @@ impl Topic {
             .map_err(|reason| Problem::MissingPartition(partition).error(reason))
     }
 
-    fn check_new_partition<T>(&self, producer: &Producer<T>, partition: Option<i32>) -> Result<()> {
+    fn check_new_partition(&self, producer: &Producer, partition: Option<i32>) -> Result<()> {
         let name = &self.name;
         if self.is_new
             && let Some(partition @ 1..) = partition
@@ -197,7 +197,7 @@ impl Topic {
     }
 
     /// Fails where [`Self::open`] or the first write would, as far as the user may find that out.
-    pub fn preview_open<T>(&self, producer: &Producer<T>, partition: Option<i32>) -> Result<()> {
+    pub fn preview_open(&self, producer: &Producer, partition: Option<i32>) -> Result<()> {
         if is_internal_topic(&self.name) {
             return Err(ClientError::from(ErrorCode::InvalidTopicException).into());
         }
@@ -211,7 +211,7 @@ impl Topic {
     }
 
     /// Returns the number of partitions that the topic has, or will have for the records so far.
-    pub fn count<T>(&mut self, producer: &Producer<T>) -> i32 {
+    pub fn count(&mut self, producer: &Producer) -> i32 {
         let count = match self.is_open {
             true => producer.partition_count(),
             false => *self.default_count.get_or_insert_with(|| {
@@ -222,7 +222,7 @@ impl Topic {
     }
 
     /// Fails unless the topic has this partition, or can get it.
-    pub fn expect_partition<T>(&mut self, producer: &Producer<T>, partition: i32) -> Result<()> {
+    pub fn expect_partition(&mut self, producer: &Producer, partition: i32) -> Result<()> {
         let reason = match check_partition(partition, producer.partition_count()) {
             Ok(()) => return Ok(()),
             Err(_) if self.is_new && (0..MAX_PARTITIONS).contains(&partition) => {
@@ -240,23 +240,23 @@ impl Topic {
         Err(Problem::MissingPartition(partition).error(reason))
     }
 
-    pub fn recent<T>(&mut self, producer: &mut Producer<T>) -> Result<&Recent> {
-        let mut recent = match self.recent.take() {
+    pub fn recent(&mut self, producer: &mut Producer) -> Result<&Recent> {
+        let recent = match &mut self.recent {
             Some(recent) => recent,
-            None if self.is_new => Recent::default(),
-            None if self.may_read => Recent::read(producer)?,
-            None => Recent { is_partial: true, ..Recent::default() },
+            unread if self.is_new => unread.insert(Recent::default()),
+            unread if self.may_read => unread.insert(Recent::read(producer)?),
+            unread => unread.insert(Recent { is_partial: true, ..Recent::default() }),
         };
         if let Some(keys) = self.earlier_keys.take() {
             recent.keys = KeyPlacer::new(keys, producer.partition_count());
             recent.outage = None;
         }
-        Ok(self.recent.insert(recent))
+        Ok(recent)
     }
 
     /// Returns the recent records for placing keys. Unless the others show the hash, it waits for a missing
     /// leader as long as a record would.
-    pub fn recent_keys<T>(&mut self, producer: &mut Producer<T>) -> Result<&Recent> {
+    pub fn recent_keys(&mut self, producer: &mut Producer) -> Result<&Recent> {
         let mut deadline = None;
         while let Some(outage) = self.recent(producer)?.key_outage() {
             let now = producer.client().clock().monotonic();
@@ -280,7 +280,7 @@ impl Topic {
         self.earlier_keys.take().or_else(|| recent?.keys.into_few_keys())
     }
 
-    fn configs<T>(&mut self, producer: &mut Producer<T>) -> Result<Configs> {
+    fn configs(&mut self, producer: &mut Producer) -> Result<Configs> {
         if let Some(configs) = self.configs {
             return Ok(configs);
         }
@@ -302,7 +302,7 @@ impl Topic {
 
     /// Returns no configs only if the broker will never show them. After any other error, the checks that need
     /// them must not be skipped.
-    fn read_configs<T>(&self, producer: &mut Producer<T>) -> Result<SortedMap<String, String>> {
+    fn read_configs(&self, producer: &mut Producer) -> Result<SortedMap<String, String>> {
         let deadline = producer.client().clock().monotonic() + producer.client().api_timeout();
         loop {
             let error = match producer.topic_configs() {
@@ -320,27 +320,27 @@ impl Topic {
     }
 
     /// Returns true if the topic is known to be compacted.
-    pub fn is_compacted<T>(&mut self, producer: &mut Producer<T>) -> Result<bool> {
+    pub fn is_compacted(&mut self, producer: &mut Producer) -> Result<bool> {
         Ok(self.configs(producer)?.is_compacted == Some(true))
     }
 
     /// Returns true unless the topic is known not to be compacted.
-    pub fn may_be_compacted<T>(&mut self, producer: &mut Producer<T>) -> Result<bool> {
+    pub fn may_be_compacted(&mut self, producer: &mut Producer) -> Result<bool> {
         Ok(self.configs(producer)?.is_compacted != Some(false))
     }
 
-    pub fn max_message_bytes<T>(&mut self, producer: &mut Producer<T>) -> Result<usize> {
+    pub fn max_message_bytes(&mut self, producer: &mut Producer) -> Result<usize> {
         if self.is_new { Ok(usize::MAX) } else { Ok(self.configs(producer)?.max_message_bytes) }
     }
 
-    pub fn timestamps<T>(&mut self, producer: &mut Producer<T>) -> Result<Timestamps> {
+    pub fn timestamps(&mut self, producer: &mut Producer) -> Result<Timestamps> {
         Ok(self.configs(producer)?.timestamps)
     }
 
     /// Gives a new topic the configs with which it keeps a record with this timestamp, if the user may.
-    pub fn keep_timestamp<T>(
+    pub fn keep_timestamp(
         &mut self,
-        producer: &mut Producer<T>,
+        producer: &mut Producer,
         timestamp: Timestamp,
         findings: &mut Findings,
     ) -> Result<()> {
@@ -371,11 +371,7 @@ impl Topic {
     }
 
     /// Gives a new topic the partitions that are expected.
-    pub fn add_partitions<T>(
-        &self,
-        producer: &mut Producer<T>,
-        findings: &mut Findings,
-    ) -> Result<()> {
+    pub fn add_partitions(&self, producer: &mut Producer, findings: &mut Findings) -> Result<()> {
         debug_assert!(self.is_new && self.is_open);
         let count = self.wanted_count;
         let Err(reason) = check_partition(count - 1, producer.partition_count()) else {
@@ -389,7 +385,7 @@ impl Topic {
         Ok(())
     }
 
-    fn grow<T>(&self, producer: &mut Producer<T>, count: i32) -> Result<(), ClientError> {
+    fn grow(&self, producer: &mut Producer, count: i32) -> Result<(), ClientError> {
         let mut client = producer.client().fork();
         let new = NewPartitions { topic: &self.name, count, assignments: None };
         all_succeeded(add_partitions(&mut client, &[new], Mode::Run))?;

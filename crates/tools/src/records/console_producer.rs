@@ -4,9 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
-use ottla_client::producer::{Producer, ProducerSettings};
+use ottla_client::producer::ProducerSettings;
 use ottla_formats::escape::visible;
 use ottla_formats::reader::{Layout, MAX_EXPANSION, Place};
+use ottla_operations::write::{Producer, RecordPlace};
 use ottla_types::Timestamp;
 
 use super::console_schemas::{format_of_reader, registry, warn_of_unread};
@@ -171,7 +172,7 @@ struct LineSender {
 impl ItemSender for LineSender {
     fn send(
         &mut self,
-        producer: &mut Producer<usize>,
+        producer: &mut Producer,
         line: &[u8],
         place: Place,
         now: Timestamp,
@@ -189,7 +190,7 @@ impl ItemSender for LineSender {
                 console.gap(&format!("line {number}: {}", visible(&warning)));
             }
         }
-        Ok(producer.send(&record, now, number)?)
+        Ok(producer.send(&record, now, RecordPlace::of_number(number))?)
     }
 }
 

@@ -109,6 +109,7 @@ impl InputRules {
 }
 
 /// Returns the record of a line, or `None` if it is an empty one that is skipped.
+#[inline(always)]
 pub fn record_of_line<'t>(
     options: &RecordOptions,
     line: &'t [u8],

@@ -4,6 +4,7 @@ use std::iter;
 
 use ottla_records::batch::BatchHeader;
 use ottla_records::record::{Record, Records, write_record};
+use ottla_system::sys::hash::HashMap;
 use ottla_types::{Offset, Sort as _, SortedMap, Timestamp, TopicPartition};
 
 /// The most memory for the keys and their records.
@@ -21,9 +22,11 @@ struct Kept {
 
 /// Collects the latest record of each key.
 pub struct Latest {
-    partitions: SortedMap<TopicPartition, SortedMap<Box<[u8]>, Kept>>,
+    partitions: SortedMap<TopicPartition, HashMap<Box<[u8]>, Kept>>,
     /// Any batch's header, which reading a record in Kafka's encoding needs.
     header: Option<BatchHeader>,
+    /// Each record is encoded here first, so that its own memory is allocated once.
+    encoded: Vec<u8>,
     bytes: usize,
     max_bytes: usize,
     /// The number of records that were left out because they have no key.
@@ -32,8 +35,8 @@ pub struct Latest {
 
 impl Default for Latest {
     fn default() -> Self {
-        let partitions = SortedMap::new();
-        Self { partitions, header: None, bytes: 0, max_bytes: MAX_BYTES, keyless: 0 }
+        let (partitions, encoded) = Default::default();
+        Self { partitions, encoded, header: None, bytes: 0, max_bytes: MAX_BYTES, keyless: 0 }
     }
 }
 
@@ -50,16 +53,23 @@ impl Latest {
             return Ok(());
         };
         self.header.get_or_insert(*header);
-        let mut bytes = Vec::new();
+        self.encoded.clear();
         if record.value.is_some() {
-            write_record(&mut bytes, 0, 0, None, record.value, record.headers.iter());
+            write_record(&mut self.encoded, 0, 0, None, record.value, record.headers.iter());
         }
-        self.bytes += bytes.len();
-        let kept = Kept { offset: record.offset, timestamp: record.timestamp, bytes: bytes.into() };
-        let keys = self.partitions.entry(name.clone()).or_default();
-        match keys.insert(key.into(), kept) {
-            Some(earlier) => self.bytes -= earlier.bytes.len(),
-            None => self.bytes += key.len() + BYTES_PER_KEY,
+        self.bytes += self.encoded.len();
+        let bytes = self.encoded[..].into();
+        let kept = Kept { offset: record.offset, timestamp: record.timestamp, bytes };
+        let keys = match self.partitions.get_mut(name) {
+            Some(keys) => keys,
+            None => self.partitions.entry(name.clone()).or_default(),
+        };
+        match keys.get_mut(key) {
+            Some(earlier) => self.bytes -= std::mem::replace(earlier, kept).bytes.len(),
+            None => {
+                keys.insert(key.into(), kept);
+                self.bytes += key.len() + BYTES_PER_KEY;
+            }
         }
         if self.bytes > self.max_bytes {
             return Err(format!(

@@ -6,12 +6,13 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-use ottla_client::producer::{Producer, too_large};
+use ottla_client::producer::too_large;
 use ottla_client::{ClientError, Waker};
 use ottla_formats::escape::visible;
 use ottla_formats::reader::{
     InputFormat, Item, Layout, MAX_DETECTED_BYTES, Place, ReadError, Reader, Unit,
 };
+use ottla_operations::write::{Producer, RecordPlace};
 use ottla_protocol::ErrorCode;
 use ottla_schemas::Schema;
 use ottla_system::sys::os::terminal;
@@ -24,8 +25,8 @@ use crate::progress::Progress;
 use crate::{Console, Failure, Spelling, end_if_signalled, stop_on_signals};
 
 /// The input is read in pieces of this size, of which so many may wait.
-const READ_CHUNK_BYTES: usize = 64 << 10;
-const MAX_WAITING_CHUNKS: usize = 16;
+const READ_CHUNK_BYTES: usize = 256 << 10;
+const MAX_WAITING_CHUNKS: usize = 8;
 /// Half of Kafka's `buffer.memory`, which keeps the whole process below 64 MB.
 pub const BUFFER_BYTES: usize = 16 << 20;
 /// Before the first line, a request to stop is noticed within this time.
@@ -53,7 +54,7 @@ pub enum OnRefusal {
 pub trait ItemSender {
     fn send(
         &mut self,
-        producer: &mut Producer<usize>,
+        producer: &mut Producer,
         text: &[u8],
         place: Place,
         now: Timestamp,
@@ -61,7 +62,7 @@ pub trait ItemSender {
     ) -> Result<(), Failure>;
 
     /// Gets the schema of an Avro container before its records.
-    fn check_container(&mut self, _: &mut Producer<usize>, _: &Schema) -> Result<(), String> {
+    fn check_container(&mut self, _: &mut Producer, _: &Schema) -> Result<(), String> {
         Ok(())
     }
 
@@ -72,7 +73,7 @@ pub trait ItemSender {
     /// Gets the input before any of it is sent: all of a file, and the start of a pipe.
     fn preview(
         &mut self,
-        _: &mut Producer<usize>,
+        _: &mut Producer,
         _: Preview<'_>,
         _: &mut Console<'_>,
     ) -> Result<(), Failure> {
@@ -80,14 +81,14 @@ pub trait ItemSender {
     }
 
     /// All records of the input have an outcome. This may send more.
-    fn finish(&mut self, _: &mut Producer<usize>, _: &mut Console<'_>) -> Result<(), Failure> {
+    fn finish(&mut self, _: &mut Producer, _: &mut Console<'_>) -> Result<(), Failure> {
         Ok(())
     }
 
     /// The input pauses or has ended before its first record.
     fn without_input(
         &mut self,
-        _: &mut Producer<usize>,
+        _: &mut Producer,
         _has_ended: bool,
         _: &mut Console<'_>,
     ) -> Result<(), Failure> {
@@ -159,7 +160,7 @@ pub fn sentence(text: &str) -> String {
 
 /// Returns the number of records that were written. After a signal, it ends the process.
 pub fn write_lines(
-    producer: Producer<usize>,
+    producer: Producer,
     input: LineInput<'_>,
     console: &mut Console<'_>,
 ) -> Result<usize, Failure> {
@@ -192,7 +193,7 @@ fn explained(error: &ClientError, spelling: Spelling) -> String {
 }
 
 /// Returns the error for an item with `len` bytes, of which the reader keeps at most `max_len`.
-pub fn too_long(len: usize, max_len: usize, producer: &Producer<usize>) -> ClientError {
+pub fn too_long(len: usize, max_len: usize, producer: &Producer) -> ClientError {
     let limit = producer.settings().max_request_size;
     if max_len == limit {
         return too_large(len, limit);
@@ -206,7 +207,7 @@ pub fn too_long(len: usize, max_len: usize, producer: &Producer<usize>) -> Clien
 
 /// Produces the lines of the standard input. Each record is tagged with the number of its line.
 struct LineWriter<'i, 'w, 'c> {
-    producer: Producer<usize>,
+    producer: Producer,
     input: LineInput<'i>,
     progress: Progress,
     last: Place,
@@ -381,7 +382,7 @@ impl LineWriter<'_, '_, '_> {
         Item { place, text, schema }: Item<'_>,
         now: Timestamp,
     ) -> Result<(), Failure> {
-        let now = self.await_turn()?.unwrap_or(now);
+        let now = if self.input.pacer.is_some() { self.await_turn()? } else { now };
         // With `--sync`, the rest of a piece of input can take minutes.
         if self.producer.client().is_stopping() {
             return Ok(());
@@ -396,8 +397,8 @@ impl LineWriter<'_, '_, '_> {
         let text = match text {
             Ok(text) => text,
             Err(len) => {
-                return self
-                    .report(&[place.number], too_long(len, self.input.max_len, &self.producer));
+                let error = too_long(len, self.input.max_len, &self.producer);
+                return self.report(&[RecordPlace::of_number(place.number)], error);
             }
         };
         self.input.sender.send(&mut self.producer, text, place, now, self.console)?;
@@ -408,16 +409,16 @@ impl LineWriter<'_, '_, '_> {
         Ok(())
     }
 
-    /// Waits until the next record is due, and returns the time then. It returns `None` without a rate.
-    fn await_turn(&mut self) -> Result<Option<Timestamp>, Failure> {
-        let Some(pacer) = &mut self.input.pacer else { return Ok(None) };
-        let turn = pacer.next_turn(self.producer.client().clock().monotonic());
+    /// Waits until the next record is due, and returns the time then.
+    fn await_turn(&mut self) -> Result<Timestamp, Failure> {
+        let now = self.producer.client().clock().monotonic();
+        let turn = self.input.pacer.as_mut().map_or(now, |pacer| pacer.next_turn(now));
         loop {
             let client = self.producer.client();
             let left = turn.saturating_sub(client.clock().monotonic()).min(INPUT_WAIT);
             // A poll would create the topic, so nothing waits before the first record.
             if left.is_zero() || client.is_stopping() || self.producer.partition_count() == 0 {
-                return Ok(Some(client.clock().wall()));
+                return Ok(client.clock().wall());
             }
             self.producer.poll(left)?;
             self.report_outcomes()?;
@@ -444,7 +445,7 @@ impl LineWriter<'_, '_, '_> {
         Ok(())
     }
 
-    fn report(&mut self, lines: &[usize], error: ClientError) -> Result<(), Failure> {
+    fn report(&mut self, lines: &[RecordPlace], error: ClientError) -> Result<(), Failure> {
         if self.input.on_refusal == OnRefusal::Stop {
             return Err(error.into());
         }
@@ -458,8 +459,10 @@ impl LineWriter<'_, '_, '_> {
         }
         let unit = self.last.unit.name();
         let what = match lines {
-            [first, .., last] => format!("{} messages of {unit}s {first} to {last}", lines.len()),
-            _ => format!("message of {unit} {}", lines.first().unwrap_or(&0)),
+            [first, .., last] => {
+                format!("{} messages of {unit}s {} to {}", lines.len(), first.offset, last.offset)
+            }
+            _ => format!("message of {unit} {}", lines.first().map_or(0, |it| it.offset)),
         };
         let (topic, error) = (self.input.topic, explained(&error, self.console.spelling));
         // A closed error output is no reason to drop the other lines.

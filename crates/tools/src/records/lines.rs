@@ -19,7 +19,10 @@ pub struct LineFormat {
 
 /// The parts before and after the separator.
 pub fn cut<'t>(text: &'t [u8], separator: &[u8]) -> Option<(&'t [u8], &'t [u8])> {
-    let end = memchr::memmem::find(text, separator)?;
+    let end = match separator {
+        [byte] => memchr::memchr(*byte, text)?,
+        _ => memchr::memmem::find(text, separator)?,
+    };
     Some((text.get(..end)?, text.get(end + separator.len()..)?))
 }
 

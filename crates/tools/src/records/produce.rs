@@ -8,11 +8,11 @@ use std::time::Duration;
 use clap::{Args, Parser, value_parser};
 use ottla_client::Client;
 use ottla_client::partitioner::KeyHash;
-use ottla_client::producer::{Partitioner, Producer, ProducerSettings};
+use ottla_client::producer::{Partitioner, ProducerSettings};
 use ottla_formats::key_type::KeyType;
 use ottla_formats::reader::{Layout, MAX_EXPANSION, OrderCheck};
 use ottla_formats::schemas::{Copier, Encoder, Part};
-use ottla_operations::write::{METADATA_MAX_AGE, OwnPartitions, WriteOptions, WritePlan};
+use ottla_operations::write::{METADATA_MAX_AGE, OwnPartitions, Producer, WriteOptions, WritePlan};
 use ottla_schemas::{Format, Notation};
 use ottla_system::sys::os::terminal::END_OF_INPUT;
 
@@ -307,7 +307,7 @@ impl Options {
     fn connect(
         &self,
         console: &mut Console<'_>,
-    ) -> Result<(Producer<usize>, RecordSender<'_>, usize), Failure> {
+    ) -> Result<(Producer, RecordSender<'_>, usize), Failure> {
         let options = &self.records;
         let topic = self.topic();
         let mut properties = self.cluster.properties()?;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use ottla_client::ClientError;
-use ottla_client::producer::{NewRecord, Producer};
+use ottla_client::producer::NewRecord;
 use ottla_formats::escape::visible;
 use ottla_formats::origin::schema_ids;
 use ottla_formats::reader::{
@@ -14,7 +14,9 @@ use ottla_formats::reader::{
 };
 use ottla_formats::schemas::{Copier, Part, SchemaId};
 use ottla_operations::change::counted;
-use ottla_operations::write::{InputRecord, Problem, Refusal, SearchLimit, WriteError, WritePlan};
+use ottla_operations::write::{
+    InputRecord, Problem, Producer, RecordPlace, Refusal, SearchLimit, WriteError, WritePlan,
+};
 use ottla_schemas::Schema;
 use ottla_types::{SortedSet, Timestamp, text_file};
 use serde::Deserialize;
@@ -149,11 +151,7 @@ pub fn failure_of_topic(error: WriteError, topic: &str) -> Failure {
 }
 
 impl ItemSender for RecordSender<'_> {
-    fn check_container(
-        &mut self,
-        producer: &mut Producer<usize>,
-        schema: &Schema,
-    ) -> Result<(), String> {
+    fn check_container(&mut self, producer: &mut Producer, schema: &Schema) -> Result<(), String> {
         self.plan.check_container(producer, schema).map_err(|error| match error {
             WriteError::Refused(refusal) => with_way_out(refusal, self.topic),
             WriteError::Client(error) => error.to_string(),
@@ -166,7 +164,7 @@ impl ItemSender for RecordSender<'_> {
 
     fn preview(
         &mut self,
-        producer: &mut Producer<usize>,
+        producer: &mut Producer,
         Preview { input, mut reader, max_len, is_whole }: Preview<'_>,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
@@ -192,7 +190,7 @@ impl ItemSender for RecordSender<'_> {
                 Err(_) => return Ok(()),
             };
             let step = Step { text, place, checks: true, writes: false };
-            self.take(producer, step, console)?;
+            self.take(producer, &step, console)?;
             self.progress.checked_items += 1;
             Ok(())
         };
@@ -220,7 +218,7 @@ impl ItemSender for RecordSender<'_> {
 
     fn finish(
         &mut self,
-        producer: &mut Producer<usize>,
+        producer: &mut Producer,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
         if self.dry_run.is_some() {
@@ -228,7 +226,7 @@ impl ItemSender for RecordSender<'_> {
         }
         // Choices that are left belong to records that were refused.
         self.plan.take_choices();
-        let (topic, gap) = (self.topic, self.plan.finish(producer, SEARCH_LIMIT, 0));
+        let (topic, gap) = (self.topic, self.plan.finish(producer, SEARCH_LIMIT));
         self.report_choices(console);
         if let Some(reason) = gap.map_err(|error| failure_of_topic(error, topic))? {
             console.gap(&format!(
@@ -243,7 +241,7 @@ impl ItemSender for RecordSender<'_> {
     /// can still turn out to be invalid, until it has ended.
     fn without_input(
         &mut self,
-        producer: &mut Producer<usize>,
+        producer: &mut Producer,
         has_ended: bool,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
@@ -257,7 +255,7 @@ impl ItemSender for RecordSender<'_> {
 
     fn send(
         &mut self,
-        producer: &mut Producer<usize>,
+        producer: &mut Producer,
         text: &[u8],
         place: Place,
         _: Timestamp,
@@ -266,7 +264,7 @@ impl ItemSender for RecordSender<'_> {
         let checks = self.progress.checked_items == 0;
         self.progress.checked_items = self.progress.checked_items.saturating_sub(1);
         let step = Step { text, place, checks, writes: true };
-        self.take(producer, step, console).map_err(|stop| match stop {
+        self.take(producer, &step, console).map_err(|stop| match stop {
             Stop::Refused(refusal) => refusal.into(),
             Stop::Failed(failure) => failure,
         })
@@ -300,13 +298,38 @@ fn read(json: &mut JsonRecord, text: &[u8], place: Place) -> Result<(), ReadErro
 }
 
 impl<'s> RecordSender<'s> {
-    fn take(
+    fn take_line(
         &mut self,
-        producer: &mut Producer<usize>,
-        step: Step<'_>,
+        producer: &mut Producer,
+        step: &Step<'_>,
         console: &mut Console<'_>,
     ) -> Result<(), Stop> {
-        let (options, Step { text, place, .. }) = (self.options, step);
+        let record = record_of_line(self.options, step.text, self.has_encoders);
+        if step.checks
+            && !matches!(record, Ok(None))
+            && let Some(doubt) = self.input.doubt(self.options, step.text, Unit::Line)
+        {
+            return Err(step.refuse()(doubt));
+        }
+        match record {
+            Ok(Some(record)) => {
+                self.take_record(producer, &mut InputRecord::typed(record), step, console)
+            }
+            Ok(None) => {
+                self.input.skipped_lines += usize::from(step.writes);
+                Ok(())
+            }
+            Err(reason) => Err(step.refuse()(reason)),
+        }
+    }
+
+    fn take(
+        &mut self,
+        producer: &mut Producer,
+        step: &Step<'_>,
+        console: &mut Console<'_>,
+    ) -> Result<(), Stop> {
+        let (options, Step { text, place, .. }) = (self.options, *step);
         let file;
         let record = match place.unit {
             Unit::AvroRecord => self.of_container(text, place)?,
@@ -319,20 +342,7 @@ impl<'s> RecordSender<'s> {
                 of_value(file.as_bytes())
             }
             _ if options.json => return self.take_json(producer, step, console),
-            Unit::Line => {
-                let record = record_of_line(options, text, self.has_encoders);
-                if step.checks
-                    && !matches!(record, Ok(None))
-                    && let Some(doubt) = self.input.doubt(options, text, place.unit)
-                {
-                    return Err(step.refuse()(doubt));
-                }
-                let Some(record) = record.map_err(step.refuse())? else {
-                    self.input.skipped_lines += usize::from(step.writes);
-                    return Ok(());
-                };
-                record
-            }
+            Unit::Line => return self.take_line(producer, step, console),
             Unit::Document | Unit::ArrayItem => {
                 if step.checks
                     && let Some(doubt) = self.input.doubt(options, text, place.unit)
@@ -343,16 +353,16 @@ impl<'s> RecordSender<'s> {
                 of_value(text)
             }
             Unit::File => {
-                return self.take_record(producer, InputRecord::of_file(text), step, console);
+                return self.take_record(producer, &mut InputRecord::of_file(text), step, console);
             }
         };
-        self.take_record(producer, InputRecord::typed(record), step, console)
+        self.take_record(producer, &mut InputRecord::typed(record), step, console)
     }
 
     fn take_json(
         &mut self,
-        producer: &mut Producer<usize>,
-        step: Step<'_>,
+        producer: &mut Producer,
+        step: &Step<'_>,
         console: &mut Console<'_>,
     ) -> Result<(), Stop> {
         let mut json = JsonRecord::default();
@@ -368,12 +378,12 @@ impl<'s> RecordSender<'s> {
         {
             self.progress.sample = Some(json.clone());
         }
-        self.take_record(producer, InputRecord::of_json(&json), step, console)
+        self.take_record(producer, &mut InputRecord::of_json(&json), step, console)
     }
 
     fn check_destination(
         &mut self,
-        producer: &Producer<usize>,
+        producer: &Producer,
         sample: &JsonRecord,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
@@ -393,9 +403,9 @@ impl<'s> RecordSender<'s> {
 
     fn take_record<'r>(
         &mut self,
-        producer: &mut Producer<usize>,
-        mut input: InputRecord<'r>,
-        step: Step<'_>,
+        producer: &mut Producer,
+        input: &mut InputRecord<'r>,
+        step: &Step<'_>,
         console: &mut Console<'_>,
     ) -> Result<(), Stop>
     where
@@ -409,11 +419,25 @@ impl<'s> RecordSender<'s> {
                 .partition
                 .take_if(|_| input.is_copy && !options.allow.contains(&Allow::SplitKeys));
         }
-        let headers = options.header.iter().filter_map(|it| it.split_once('='));
-        input
-            .record
-            .headers
-            .extend(headers.map(|(name, it)| (name.as_bytes(), Some(it.as_bytes()))));
+        if !options.header.is_empty() {
+            let headers = options.header.iter().filter_map(|it| it.split_once('='));
+            let headers = headers.map(|(name, it)| (name.as_bytes(), Some(it.as_bytes())));
+            input.record.headers.extend(headers);
+        }
+        match self.copier {
+            Some(_) => self.copy_schemas(producer, input, step, console),
+            None => self.pass_to_plan(producer, input, step, console),
+        }
+    }
+
+    /// Gives the record the schema ids of the target, and passes it on.
+    fn copy_schemas(
+        &mut self,
+        producer: &mut Producer,
+        input: &InputRecord<'_>,
+        step: &Step<'_>,
+        console: &mut Console<'_>,
+    ) -> Result<(), Stop> {
         let origin = input.source_topic();
         if self.progress.key_ids.len() >= MAX_KEY_IDS {
             self.progress.key_ids = SortedSet::new();
@@ -429,31 +453,40 @@ impl<'s> RecordSender<'s> {
             self.plan.keys_change();
         }
         let mut copied = Default::default();
-        let mut input: InputRecord<'_> = input;
-        let done = if step.writes {
-            if let Some(copier) = &mut self.copier {
-                copier.rewrite(origin, &mut input.record, &mut copied).map_err(step.refuse())?;
+        let mut input: InputRecord<'_> = input.clone();
+        if let Some(copier) = self.copier.as_mut().filter(|_| step.writes) {
+            copier.rewrite(origin, &mut input.record, &mut copied).map_err(step.refuse())?;
+        }
+        self.pass_to_plan(producer, &input, step, console)
+    }
+
+    fn pass_to_plan(
+        &mut self,
+        producer: &mut Producer,
+        input: &InputRecord<'_>,
+        step: &Step<'_>,
+        console: &mut Console<'_>,
+    ) -> Result<(), Stop> {
+        let done = match &mut self.dry_run {
+            _ if !step.writes => self.plan.check(producer, input),
+            Some(dry_run) => {
+                dry_run.records += 1;
+                self.plan.place(producer, input, &mut Default::default()).map(drop)
             }
-            let sent = match &mut self.dry_run {
-                Some(dry_run) => {
-                    dry_run.records += 1;
-                    self.plan.place(producer, &input, &mut Default::default()).map(drop)
-                }
-                None => self.plan.send(producer, &input, step.place.number),
-            };
-            self.report_choices(console);
-            sent
-        } else {
-            self.plan.check(producer, &input)
+            None => self.plan.send(producer, input, RecordPlace::of_number(step.place.number)),
         };
-        done.map_err(|error| match error {
-            WriteError::Refused(refusal)
+        if step.writes && (self.input.note.is_some() || self.plan.has_choices()) {
+            self.report_choices(console);
+        }
+        match done {
+            Ok(()) => Ok(()),
+            Err(WriteError::Refused(refusal))
                 if !matches!(refusal.problem, Problem::MissingTopic(_)) =>
             {
-                step.refuse()(with_way_out(refusal, self.topic))
+                Err(step.refuse()(with_way_out(refusal, self.topic)))
             }
-            error => failure_of_topic(error, self.topic).into(),
-        })
+            Err(error) => Err(failure_of_topic(error, self.topic).into()),
+        }
     }
 
     fn report_choices(&mut self, console: &mut Console<'_>) {

@@ -4,7 +4,8 @@ use ottla_formats::escape::{append_json, visible};
 use ottla_formats::placement::CopyPlacement;
 use ottla_formats::schemas::RegistryError;
 use ottla_operations::change::counted;
-use ottla_operations::copy::{CopyError, CopyOutcome, RecordPlace};
+use ottla_operations::copy::{CopyError, CopyOutcome};
+use ottla_operations::write::RecordPlace;
 use ottla_operations::write::{Choice, Problem, Refusal};
 use serde_json::Value;
 
