@@ -8,7 +8,7 @@ use ottla::TestBroker;
 use ottla::faults::{Effect, Rule};
 use ottla_client::Client;
 use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
-use ottla_operations::write::{InputRecord, SearchLimit, WriteOptions, WritePlan};
+use ottla_operations::write::{InputRecord, RecordPlace, SearchLimit, WriteOptions, WritePlan};
 use serde_json::json;
 
 use crate::produce_refusals::{refuses, run_on};
@@ -171,9 +171,10 @@ fn a_search_for_deleted_keys_names_the_limit_that_it_has_reached() {
         let options = WriteOptions { deletes_keys: true, ..WriteOptions::default() };
         let mut plan = WritePlan::new(&mut producer, "t", true, None, options).unwrap();
         let tombstone = NewRecord { key: Some(b"user-1"), ..NewRecord::default() };
-        plan.send(&mut producer, &InputRecord::typed(tombstone), ()).unwrap();
+        plan.send(&mut producer, &InputRecord::typed(tombstone), RecordPlace::of_number(1))
+            .unwrap();
         producer.flush().unwrap();
-        let gap = plan.finish(&mut producer, SearchLimit { records, time: Duration::MAX }, ());
+        let gap = plan.finish(&mut producer, SearchLimit { records, time: Duration::MAX });
         assert_eq!(gap.unwrap().as_deref(), expected);
     }
 }

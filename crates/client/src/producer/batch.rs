@@ -211,3 +211,25 @@ impl<T> Batch<T> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_is_copied_only_if_an_earlier_request_still_has_it() {
+        let mut batch = Batch::new(Duration::ZERO);
+        batch.push(&NewRecord { value: Some(b"book"), ..NewRecord::default() }, Timestamp(1), ());
+        let memory = batch.open.as_ptr();
+        let first = batch.encode(Compression::NONE, false).unwrap();
+        assert_eq!(first.as_ptr(), memory);
+
+        let expected = first.to_vec();
+        batch.sequence = Some(Sequence { number: 7, ..Sequence::NONE });
+        let second = batch.encode(Compression::NONE, false).unwrap();
+        assert_eq!(first, expected);
+        assert_ne!(second[..HEADER_LEN], first[..HEADER_LEN]);
+        assert_eq!(second[HEADER_LEN..], first[HEADER_LEN..]);
+        assert_eq!(batch.into_parts().1, None, "the second request still has the bytes");
+    }
+}

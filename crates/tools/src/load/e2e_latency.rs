@@ -6,10 +6,11 @@ use std::time::Duration;
 use clap::Parser;
 use ottla_client::Client;
 use ottla_client::consumer::{Consumer, FetchSettings, Source};
-use ottla_client::producer::{NewRecord, Producer, ProducerSettings};
+use ottla_client::producer::{NewRecord, ProducerSettings};
 use ottla_operations::plan::Mode;
 use ottla_operations::topics::NewTopic;
 use ottla_operations::topics::requests::create_one;
+use ottla_operations::write::{Producer, RecordPlace};
 use ottla_system::sys::random::Random;
 use ottla_types::Sort as _;
 
@@ -196,7 +197,7 @@ fn create(client: &mut Client, name: &str) -> Result<(), Failure> {
 impl Options {
     fn measure(
         &self,
-        producer: &mut Producer<()>,
+        producer: &mut Producer,
         consumer: &mut Consumer,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
@@ -218,7 +219,7 @@ impl Options {
             letters.fill(b'A' + u8::try_from(random.below(26)).unwrap_or(0));
             let record = self.record(&letters);
             let begin = clock.monotonic();
-            producer.send(&record, clock.wall(), ())?;
+            producer.send(&record, clock.wall(), RecordPlace::of_number(0))?;
             producer.flush()?;
             producer.outcomes().into_iter().try_for_each(|outcome| outcome.offset.map(drop))?;
             expect(consumer, &record, begin + TIMEOUT)?;

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use clap::Parser;
 use ottla_client::Client;
-use ottla_client::producer::{NewRecord, Outcome, Producer, ProducerSettings};
+use ottla_client::producer::{NewRecord, Outcome, ProducerSettings};
+use ottla_operations::write::{Producer, RecordPlace};
 use ottla_types::Timestamp;
 use serde::Serialize;
 
@@ -51,7 +52,6 @@ pub struct Options {
 }
 
 /// The contents of a message.
-#[derive(Clone)]
 struct Message {
     key: Option<String>,
     value: String,
@@ -128,7 +128,7 @@ impl Options {
     /// Returns how many messages were sent and how many acknowledged.
     fn produce(
         &self,
-        producer: &mut Producer<Message>,
+        producer: &mut Producer,
         console: &mut Console<'_>,
     ) -> Result<(u64, u64), Failure> {
         let most = u64::try_from(self.max_messages).unwrap_or(u64::MAX);
@@ -153,7 +153,7 @@ impl Options {
                 producer.send(
                     &NewRecord { key, value, headers: Vec::new() },
                     time,
-                    message.clone(),
+                    RecordPlace { partition: 0, offset: sent.cast_signed() },
                 )?;
                 sent += 1;
             } else {
@@ -179,11 +179,12 @@ impl Options {
     fn print(
         &self,
         client: &Client,
-        outcome: &Outcome<Message>,
+        outcome: &Outcome<RecordPlace>,
         console: &mut Console<'_>,
     ) -> Result<(), Failure> {
         let (topic, partition) = (self.topic.as_str(), outcome.partition);
-        for (index, message) in (0..).zip(&outcome.tags) {
+        for (index, place) in (0..).zip(&outcome.tags) {
+            let message = self.message(place.offset.cast_unsigned());
             let (key, value) = (message.key.as_deref(), message.value.as_str());
             match &outcome.offset {
                 Ok(first) => {
