@@ -28,8 +28,8 @@ INPUT_LINES = 15_000
 COMMANDS = [
     ("export {directory}/last --last 10 --groups --no-schemas", 16, "", 0),
     ("export {directory}/since --since 1d --no-schemas", 14, "", 0),
-    ("consume wide --last 10 -e", 10, "\n", 10),
-    ("consume wide --since 1d -e", 11, "\n", RECORDS),
+    ("consume wide --last 10 -e", 6, "\n", 10),
+    ("consume wide --since 1d -e", 7, "\n", RECORDS),
     ("consume --include topic.* --last 1 -e", 12, "\n", 1),
     ("consume wide --group new -e", 25, "\n", RECORDS),
     ("topics list", 3, "topic", 1),
@@ -46,6 +46,7 @@ COMMANDS = [
     ("produce topic0 -X request.timeout.ms=600000 --input {directory}/lines", 11, "", 0),
     ("produce wide -X request.timeout.ms=600000 -K : --input {directory}/lines", 12, "", 0),
     ("produce wide --json --input {directory}/last/records/wide.jsonl", 12, "", 0),
+    ("copy wide copied", 25, "", 0),
     ("topics empty --topic topic.*", 8, "Emptied", 1),
     # These ask until the broker shows their change, so their limits have more room.
     ("topics create more --partitions 2", 25, "", 0),
