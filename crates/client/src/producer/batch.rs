@@ -149,10 +149,11 @@ impl<T> Batch<T> {
     }
 
     /// Moves the records whose index is chosen to a second batch. The first begins at the sequence
-    /// of this one, and the second continues it. Neither counts as sent.
+    /// of this one, and the second continues it. Neither counts as sent, but a broker may have both.
     pub fn split(mut self, is_chosen: impl Fn(usize) -> bool) -> (Self, Self) {
-        let was_in_doubt = self.was_in_doubt;
-        let part = || Self { is_closed: true, was_in_doubt, ..Self::new(self.created) };
+        let Self { may_be_stored, was_in_doubt, .. } = self;
+        let part =
+            || Self { is_closed: true, may_be_stored, was_in_doubt, ..Self::new(self.created) };
         let (mut first, mut second) = (part(), part());
         let header = self.header(Codec::None, false, self.records().len());
         let tags = std::mem::take(&mut self.tags);

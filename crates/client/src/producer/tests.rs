@@ -271,6 +271,7 @@ fn a_batch_that_may_be_stored_is_sent_again_only_under_its_own_numbers() {
     let (lost, forgotten) = (ErrorCode::RequestTimedOut, ErrorCode::OutOfOrderSequenceNumber);
     assert_eq!(after(true, &[lost, forgotten]), (3, 0));
     assert_eq!(after(true, &[lost, ErrorCode::UnknownProducerId]), (3, 0));
+    assert_eq!(after(true, &[lost, ErrorCode::MessageTooLarge, forgotten]), (3, 0));
     assert_eq!(after(true, &[lost]), (0, 0));
     assert_eq!(after(true, &[forgotten]), (0, 0));
     assert_eq!(after(false, &[lost]), (0, 3));
