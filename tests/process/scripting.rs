@@ -72,6 +72,14 @@ fn a_rate_spreads_the_timestamps() {
 }
 
 #[test]
+fn the_timestamps_of_one_run_never_go_back() {
+    let tools = Tools::start(&[]);
+    tools.run("produce t --rate 3000 -X linger.ms=0", &"a\n".repeat(3000)).ok();
+    let times = tools.out(r"consume t -e -f %T\n");
+    assert!(times.lines().map(|it| it.parse::<i64>().unwrap()).is_sorted());
+}
+
+#[test]
 fn only_the_verbs_take_units_and_an_existing_topic_is_compared() {
     let tools = Tools::start(&[]);
     let create = "topics create t -p 2 -r 1 -c retention.ms=7d -c min.cleanable.dirty.ratio=0.50";

@@ -211,8 +211,8 @@ pub struct Producer<T> {
     /// When a producer id may be requested; `None` while a request is in flight.
     request_id_at: Option<Duration>,
     last_poll: Duration,
-    /// This is the same moment on the wall clock.
-    last_poll_time: Timestamp,
+    /// This is the last reading of the wall clock.
+    wall: Timestamp,
     /// This many records have been added since the interval was checked.
     unchecked_records: u32,
     growth: BatchGrowth,
@@ -238,7 +238,7 @@ impl<T> Producer<T> {
         let start = usize::try_from(Random::from_system().below(1 << 30)).unwrap_or(0);
         Ok(Self {
             topic: topic.to_owned(),
-            last_poll_time: client.clock().wall(),
+            wall: client.clock().wall(),
             session: Session::new(client, topics, true, settings.metadata_max_age)?,
             sender: Sender::new(topic, settings, start),
             metadata_version: 0,
@@ -277,8 +277,11 @@ impl<T> Producer<T> {
 
     /// Returns the time for a new record. While records keep coming, it can be a millisecond old, which
     /// saves reading the clock for each of them.
-    pub fn time(&self) -> Timestamp {
-        if self.sender.is_empty() { self.client().clock().wall() } else { self.last_poll_time }
+    pub fn time(&mut self) -> Timestamp {
+        if self.sender.is_empty() {
+            self.wall = self.client().clock().wall();
+        }
+        self.wall
     }
 
     /// Returns the connections to the client that has [lent](Client::lend) them.
@@ -468,7 +471,7 @@ impl<T> Producer<T> {
         let due = self.sender.next_due(is_flushing).map_or(wait, |due| due.saturating_sub(now));
         let replies = self.session.poll(wait.min(due))?;
         let now = self.session.now();
-        (self.last_poll, self.last_poll_time) = (now, self.client().clock().wall());
+        (self.last_poll, self.wall) = (now, self.client().clock().wall());
         for (key, reply) in replies {
             match key {
                 Key::Limits => {
