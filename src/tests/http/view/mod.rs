@@ -199,7 +199,7 @@ fn invalid_requests_have_errors() {
         ("group?name=none", "404"),
         ("records?topic=none&from=newest", "404"),
         ("records?topic=none&from=there", "400"),
-        ("broker?id=77", "502"),
+        ("broker?id=77", "404"),
     ] {
         let answer = ask_with(&node, &format!("GET /api/{path}"), OWN);
         assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{path}: {answer}");
