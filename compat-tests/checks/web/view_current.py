@@ -206,34 +206,54 @@ def a_live_tail_follows_a_transaction_to_its_end(visit: Visit) -> None:
     visit.expect(".records .badge", [])
 
 
+def succeed(client: Client, api: str, **values: object) -> dict:
+    response = {}
+
+    def has_no_error() -> bool:
+        response.update(client.call(api, 3, **values))
+        return str(response).count("ErrorCode': ") == str(response).count("ErrorCode': 0")
+
+    until(f"{api} succeeds", has_no_error)
+    return response
+
+
+def begin_transaction(client: Client, topic: str, name: str) -> dict:
+    """Writes two records, and returns the fields for EndTxn."""
+    succeed(client, "FindCoordinator", Key=name, KeyType=1)
+    given = succeed(client, "InitProducerId", TransactionalId=name, TransactionTimeoutMs=600_000)
+    producer = {"TransactionalId": name, "ProducerId": given["ProducerId"], "ProducerEpoch": given["ProducerEpoch"]}
+    succeed(client, "AddPartitionsToTxn", **{f"V3AndBelow{key}": value for key, value in producer.items()}, V3AndBelowTopics=[{"Name": topic, "Partitions": [0]}])
+    batch = wire.batch([name.encode()] * 2, producer=(given["ProducerId"], given["ProducerEpoch"], 0), attributes=TRANSACTIONAL)
+    client.connection.call(wire.produce(topic, {0: batch}, transactional_id=name))
+    return producer
+
+
 def a_mark_does_not_wait_for_an_earlier_transaction(visit: Visit) -> None:
     visit.broker.run("topics create mixed --partitions 1")
     visit.go("topics/mixed?from=end", "Waiting for new records")
     with closing(Client(Messages(software.jars(*software.KAFKA_COORDINATES)), visit.broker.address)) as client:
-        def succeed(api: str, **values: object) -> dict:
-            response = {}
-
-            def has_no_error() -> bool:
-                response.update(client.call(api, 3, **values))
-                return str(response).count("ErrorCode': ") == str(response).count("ErrorCode': 0")
-
-            until(f"{api} succeeds", has_no_error)
-            return response
-
-        def begin(name: str) -> dict:
-            succeed("FindCoordinator", Key=name, KeyType=1)
-            given = succeed("InitProducerId", TransactionalId=name, TransactionTimeoutMs=600_000)
-            producer = {"TransactionalId": name, "ProducerId": given["ProducerId"], "ProducerEpoch": given["ProducerEpoch"]}
-            succeed("AddPartitionsToTxn", **{f"V3AndBelow{key}": value for key, value in producer.items()}, V3AndBelowTopics=[{"Name": "mixed", "Partitions": [0]}])
-            batch = wire.batch([name.encode()] * 2, producer=(given["ProducerId"], given["ProducerEpoch"], 0), attributes=TRANSACTIONAL)
-            client.connection.call(wire.produce("mixed", {0: batch}, transactional_id=name))
-            return producer
-
-        first, second, third = map(begin, ["1st", "2nd", "3rd"])
+        first, second, third = (begin_transaction(client, "mixed", name) for name in ("1st", "2nd", "3rd"))
         visit.expect(".records .badge", ["open"] * 6)
         for producer, commits, marks in (third, False, ["aborted"] * 2 + ["open"] * 4), (second, True, ["aborted"] * 2 + ["open"] * 2), (first, True, ["aborted"] * 2):
-            succeed("EndTxn", Committed=commits, **producer)
+            succeed(client, "EndTxn", Committed=commits, **producer)
             visit.expect(".records .badge", marks)
+
+
+def a_replay_writes_only_what_its_preview_has_promised(visit: Visit) -> None:
+    visit.broker.run("topics create promised-copy")
+    visit.broker.run("produce promised", "before")
+    with closing(Client(Messages(software.jars(*software.KAFKA_COORDINATES)), visit.broker.address)) as client:
+        producer = begin_transaction(client, "promised", "late")
+        visit.broker.run("produce promised", "behind")
+        visit.go("topics/promised", "behind")
+        visit.use("Resend all")
+        visit.fill(name="promised-copy")
+        visit.see("1 record will be written to promised-copy")
+        succeed(client, "EndTxn", Committed=True, **producer)
+    same(visit.broker.run("consume promised --count").stdout, "4\n")
+    visit.confirm()
+    visit.see("Wrote 1 record to promised-copy.")
+    same(visit.broker.run("consume promised-copy -e").stdout, "before\n")
 
 
 def see_a_held_request(page: Page, binary: Path, control: str, address: str) -> None:
@@ -617,6 +637,7 @@ STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_
          the_focus_stays_among_rows_that_begin_alike, a_topic_has_nothing_of_its_predecessor, an_open_record_follows_the_right_to_write,
          only_settings_that_can_change_offer_it, a_broker_that_is_gone_is_not_waited_for, a_live_tail_follows_a_transaction_to_its_end,
          a_topic_has_no_writers_and_refusals_from_before_its_creation, a_group_has_nothing_of_its_predecessor, a_mark_does_not_wait_for_an_earlier_transaction,
+         a_replay_writes_only_what_its_preview_has_promised,
          a_long_list_says_that_its_topic_was_compacted, a_hint_ends_with_the_state_that_it_describes, records_appear_when_the_right_is_granted,
          records_are_decoded_once_their_schema_is_registered, a_filter_misses_no_record_while_the_registry_fails]
 

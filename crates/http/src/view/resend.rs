@@ -54,7 +54,7 @@ impl Observer for RowMaker<'_, '_> {
     }
 }
 
-/// Copies the first matching records of the ranges, and returns the ranges that are left.
+/// Copies the first matching records of the ranges, and returns their committed part and what is left of it.
 pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let form: Form = parsed(fields)?;
     if is_internal(source, &form.name) {
@@ -71,6 +71,7 @@ pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
     // Each step fetches all partitions again, and uses only the start of that.
     let partition_max_bytes = (bytes / ranges.len().max(1)) as i32;
     let settings = FetchSettings { partition_max_bytes, ..FetchSettings::default() };
+    let committed = ranges_as_json(&ranges);
     let (topic, catch_ups) = (form.topic.clone(), Default::default());
     let from = CopySource { client, topic, partitions, ranges, catch_ups, settings };
     let collects_refusals = form.check || form.anyway;
@@ -97,7 +98,13 @@ pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
     // The plan of a step reads all of its records.
     let plan = CopyPlan::new(from, to, options, rows)?;
     rows.require_all_matches()?;
-    respond(plan.run(rows))
+    respond(plan.run(rows), &committed)
+}
+
+fn ranges_as_json(ranges: &Ranges) -> Vec<Value> {
+    Vec::from_iter(ranges.iter().map(|(partition, offsets)| {
+        json!({ "partition": partition, "start": offsets.start, "end": offsets.end })
+    }))
 }
 
 fn parse_ranges(text: &str, partitions: i32) -> Option<Ranges> {
@@ -111,7 +118,7 @@ fn parse_ranges(text: &str, partitions: i32) -> Option<Ranges> {
 }
 
 /// What was written must be counted, so an error after the first record is a part of the response.
-fn respond(mut outcome: CopyOutcome) -> Result<Value, Refusal> {
+fn respond(mut outcome: CopyOutcome, committed: &[Value]) -> Result<Value, Refusal> {
     let reason = match outcome.error.take().map(Refusal::from) {
         Some(refusal) if outcome.sent == 0 => return Err(refusal),
         refusal => refusal.map(|it| it.reason),
@@ -126,14 +133,12 @@ fn respond(mut outcome: CopyOutcome) -> Result<Value, Refusal> {
     };
     let choices = Vec::from_iter(outcome.choices.iter().map(ToString::to_string).chain(placement));
     let doubts = Vec::from_iter(outcome.refusals.into_iter().map(|it| it.reason));
-    let rest = Vec::from_iter(outcome.rest.iter().map(|(partition, offsets)| {
-        json!({ "partition": partition, "start": offsets.start, "end": offsets.end })
-    }));
+    let rest = ranges_as_json(&outcome.rest);
     outcome.failed.order_by(Ord::cmp);
     let failed = Vec::from_iter(outcome.failed.iter().map(|it| [it.partition.into(), it.offset]));
     Ok(json!({
-        "count": outcome.copied, "rest": rest, "choices": choices, "doubts": doubts,
-        "refused": failed, "may_be_stored": outcome.may_be_stored, "reason": reason,
+        "count": outcome.copied, "committed": committed, "rest": rest, "choices": choices,
+        "doubts": doubts, "refused": failed, "may_be_stored": outcome.may_be_stored, "reason": reason,
     }))
 }
 

@@ -111,6 +111,9 @@ export async function sendAllAgain(topic, selected) {
   const field = label.querySelector('input');
   /** @type {Matches} */
   let matches;
+  // The preview has covered these offsets. A transaction that commits afterwards must add nothing.
+  /** @type {OffsetRange[]} */
+  let previewed;
   dialog('Resend all matching records', {
     fields: [
       describeSelection(query), label,
@@ -132,15 +135,19 @@ export async function sendAllAgain(topic, selected) {
       /** @type {Set<string>} */
       const choices = new Set();
       let total = 0;
+      /** @type {OffsetRange[]} */
+      let committed;
       task.progress(`Checking the records for ${name}.`, total, matches.total);
       await copySteps({ ...query, name, check: true }, joined(matches.ranges), task.signal, step => {
         checkStep(step);
+        committed ??= step.committed;
         step.doubts.forEach(one => doubts.add(one));
         step.choices.forEach(one => choices.add(one));
         total += step.count;
         task.progress(`Checking the records for ${name}.`, total, matches.total);
       });
       task.signal.throwIfAborted();
+      previewed = committed ?? [];
       shown.total = String(total);
       shown.anyway = String(doubts.size > 0);
       return [
@@ -154,7 +161,7 @@ export async function sendAllAgain(topic, selected) {
     },
     confirm: 'Send',
     // A stop waits for the request in flight, so that the count is exact.
-    send: ({ name }, { total, anyway }, task) => withProgress(name, Number(total), task, wrote => copySteps({ ...query, name, anyway }, joined(matches.ranges), task.signal, step => {
+    send: ({ name }, { total, anyway }, task) => withProgress(name, Number(total), task, wrote => copySteps({ ...query, name, anyway }, previewed, task.signal, step => {
       wrote(step.count, describeRest(step.rest));
       checkStep(step);
     })),

@@ -53,7 +53,7 @@ type TopicRecord = {
   error: string; transaction: string; transaction_start?: number; origins?: Origin[];
 };
 type Step = { count: number; uncommitted: number; start: number; next: number; undecoded: string; failed?: number[]; may_be_stored?: boolean; reason?: string };
-type CopyStep = { count: number; rest: OffsetRange[]; choices: string[]; doubts: string[]; refused: [number, number][]; may_be_stored: boolean; reason?: string };
+type CopyStep = { count: number; committed: OffsetRange[]; rest: OffsetRange[]; choices: string[]; doubts: string[]; refused: [number, number][]; may_be_stored: boolean; reason?: string };
 type OffsetRange = { partition: number; start: number; end: number; since?: number };
 type Matches = { ranges: OffsetRange[]; total: number; uncommitted: number; origins: Origin[]; undecoded?: string; condition?: string };
 type Uploaded = { format: string; state: string; read: number; first: string; doubts: string[]; choices: string[]; survey: string; stopped: string; partition: number | null };
