@@ -80,6 +80,15 @@ fn the_timestamps_of_one_run_never_go_back() {
 }
 
 #[test]
+fn a_timestamp_that_the_topic_refuses_is_found_before_anything_is_written() {
+    let tools = Tools::start(&[]);
+    tools.out("topics create t");
+    let records = "{\"value\":\"a\"}\n{\"value\":\"b\",\"timestamp\":9000000000000}\n";
+    tools.run("produce t --json --dry-run", records).fails(1, "message.timestamp.after.max.ms=");
+    tools.run("produce t --json", records).fails(1, "Nothing was written");
+}
+
+#[test]
 fn only_the_verbs_take_units_and_an_existing_topic_is_compared() {
     let tools = Tools::start(&[]);
     let create = "topics create t -p 2 -r 1 -c retention.ms=7d -c min.cleanable.dirty.ratio=0.50";

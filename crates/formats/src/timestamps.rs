@@ -53,3 +53,28 @@ impl Timestamps {
         }
     }
 }
+
+/// A topic accepts timestamps that are at most so many milliseconds before and after the broker's time.
+#[derive(Clone, Copy)]
+pub struct AcceptedTimes([i64; 2]);
+
+impl AcceptedTimes {
+    const CONFIGS: [&str; 2] =
+        ["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"];
+
+    /// `setting` returns the value of a topic config, if it can be read.
+    pub fn from_configs<'v>(setting: &dyn Fn(&str) -> Option<&'v str>) -> Self {
+        Self(
+            Self::CONFIGS
+                .map(|name| setting(name).and_then(|it| it.parse().ok()).unwrap_or(i64::MAX)),
+        )
+    }
+
+    /// Returns the config that makes a broker refuse this timestamp, with its value. A missing one is negative.
+    #[inline]
+    pub fn exceeded_by(self, timestamp: Timestamp, now: Timestamp) -> Option<String> {
+        let index = usize::from(timestamp > now);
+        (timestamp.0 >= 0 && timestamp.0.abs_diff(now.0) > self.0[index].unsigned_abs())
+            .then(|| format!("{}={}", Self::CONFIGS[index], self.0[index]))
+    }
+}

@@ -5,7 +5,7 @@ use ottla_client::producer::{NewRecord, ProducerSettings};
 use ottla_formats::apply::{ClusterTopic, NewTopic, Risk};
 use ottla_formats::folder::{Folder, Target, Topic};
 use ottla_formats::schemas::Part;
-use ottla_formats::timestamps::Timestamps;
+use ottla_formats::timestamps::{AcceptedTimes, Timestamps};
 use ottla_records::batch::HEADER_LEN;
 use ottla_records::record::Record;
 use ottla_types::{SortedMap, Timestamp};
@@ -35,8 +35,7 @@ pub fn check(
     let is_compacted = config("cleanup.policy").is_some_and(|it| it.contains("compact"));
     let max_bytes = limit("max.message.bytes").min(limit("segment.bytes"));
     let max_bytes = usize::try_from(max_bytes).unwrap_or(0).min(producer.max_request_size);
-    let allowed_times = now.0.saturating_sub(limit("message.timestamp.before.max.ms"))
-        ..=now.0.saturating_add(limit("message.timestamp.after.max.ms"));
+    let accepted_times = AcceptedTimes::from_configs(&config);
     let (mut count, mut oldest) = (0, now);
     let name = &new.topic;
     let mut sizes = SortedMap::<i32, usize>::new();
@@ -51,7 +50,7 @@ pub fn check(
             )
         } else if is_compacted && record.key.is_none() {
             "has no key, but the topic is compacted".to_owned()
-        } else if has_time && !allowed_times.contains(&record.timestamp.0) {
+        } else if has_time && accepted_times.exceeded_by(record.timestamp, now).is_some() {
             format!(
                 "has the timestamp {}, which message.timestamp.*.max.ms does not allow",
                 record.timestamp.0
@@ -107,7 +106,7 @@ pub fn load(
         Producer::new(client.fork(), &new.topic, settings.clone()).map_err(|it| it.to_string())?;
     producer.allow_larger_batches();
     // The folder has encoded and placed its records, and `check` has compared them with the topic.
-    let allowed = vec![Problem::Expired, Problem::TooLarge];
+    let allowed = vec![Problem::Expired, Problem::TimestampOutOfRange, Problem::TooLarge];
     let options = WriteOptions { raw: Part::BOTH.into(), allowed, ..WriteOptions::default() };
     let mut plan = WritePlan::new(&mut producer, &new.topic, true, None, options)
         .map_err(|it| it.to_string())?;

@@ -344,10 +344,17 @@ impl<'p> WritePlan<'p> {
     }
 
     fn check_timestamp(&mut self, producer: &mut Producer, time: Timestamp) -> Result<()> {
-        let timestamps = self.topic.timestamps(producer)?;
+        let ((timestamps, accepted), now) = (self.topic.timestamps(producer)?, producer.time());
         if matches!(timestamps, Timestamps::Replaced(_)) {
             self.findings.choose(Choice::AppendTime);
-        } else if let Some(reason) = timestamps.problem(time, producer.time()) {
+            return Ok(());
+        }
+        if let Some(config) = accepted.exceeded_by(time, now) {
+            self.findings.refuse(Problem::TimestampOutOfRange, || {
+                format!("its timestamp is out of the range that the topic's {config} allows")
+            })?;
+        }
+        if let Some(reason) = timestamps.problem(time, now) {
             self.findings.refuse(Problem::Expired, || reason)?;
         }
         Ok(())

@@ -124,6 +124,8 @@ pub enum Problem {
     KeyOrder,
     /// The topic would delete the record at once.
     Expired,
+    /// The broker would refuse the timestamp, if its clock agrees with this one.
+    TimestampOutOfRange,
     /// A timestamp counts seconds.
     TimestampInSeconds,
     /// The value for a compacted topic is the text `null`.

@@ -8,7 +8,7 @@ use ottla_formats::key_type::KeyType;
 use ottla_formats::placement::{KeyPlacer, KeySample, MAX_PARTITIONS};
 use ottla_formats::reader::check_partition;
 use ottla_formats::schemas::{Part, SchemaId};
-use ottla_formats::timestamps::Timestamps;
+use ottla_formats::timestamps::{AcceptedTimes, Timestamps};
 use ottla_metadata::cluster::is_internal_topic;
 use ottla_protocol::ErrorCode;
 use ottla_types::{SortedMap, Timestamp};
@@ -120,6 +120,7 @@ impl Recent {
 #[derive(Clone, Copy)]
 struct Configs {
     timestamps: Timestamps,
+    accepted_times: AcceptedTimes,
     /// It is `None` if the configs cannot be read.
     is_compacted: Option<bool>,
     max_message_bytes: usize,
@@ -291,6 +292,7 @@ impl Topic {
         let setting = |name: &str| found.get(name).map(String::as_str);
         let configs = Configs {
             timestamps: Timestamps::from_configs(&setting),
+            accepted_times: AcceptedTimes::from_configs(&setting),
             is_compacted: setting("cleanup.policy").map(|it| it.contains("compact")),
             max_message_bytes: setting("max.message.bytes")
                 .and_then(|it| it.parse().ok())
@@ -333,8 +335,8 @@ impl Topic {
         if self.is_new { Ok(usize::MAX) } else { Ok(self.configs(producer)?.max_message_bytes) }
     }
 
-    pub fn timestamps(&mut self, producer: &mut Producer) -> Result<Timestamps> {
-        Ok(self.configs(producer)?.timestamps)
+    pub fn timestamps(&mut self, producer: &mut Producer) -> Result<(Timestamps, AcceptedTimes)> {
+        self.configs(producer).map(|it| (it.timestamps, it.accepted_times))
     }
 
     /// Gives a new topic the configs with which it keeps a record with this timestamp, if the user may.

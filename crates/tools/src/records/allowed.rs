@@ -37,7 +37,9 @@ impl Allow {
     pub fn problems(self) -> &'static [Problem] {
         match self {
             Self::Merge => &[Problem::MergedTopics],
-            Self::OldTimestamps => &[Problem::Expired, Problem::TimestampInSeconds],
+            Self::OldTimestamps => {
+                &[Problem::Expired, Problem::TimestampInSeconds, Problem::TimestampOutOfRange]
+            }
             Self::Inexact => &[Problem::Inexact],
             Self::Reversed => &[Problem::Order, Problem::KeyOrder],
             Self::OddValues => &[Problem::NullText, Problem::OddValue],

@@ -172,6 +172,7 @@ impl ItemSender for RecordSender<'_> {
             // The producer reports such a record, and the rest of a stream is still written.
             self.plan.allow(Problem::TooLarge);
             self.plan.allow(Problem::NoKey);
+            self.plan.allow(Problem::TimestampOutOfRange);
         }
         let mut check = |Item { place, text, schema }: Item<'_>| {
             if producer.client().is_stopping() {

@@ -27,7 +27,8 @@ export async function exportRecords(topic, selected, listed) {
     preview: async ({ format }, _, task) => {
       matches ??= await countMatches(ranges, query, task);
       return [
-        element('p', {}, element('b', {}, count(matches.total, 'record')), ' will be exported, in the order of their partitions and offsets.'),
+        element('p', {}, element('b', {}, count(matches.total, 'record')), ' will be exported, in the order of their partitions and offsets.',
+          matches.uncommitted > 0 && ' An open transaction that commits before the export can add to them.'),
         element('p', {}, format === 'csv' ? 'The file has their decoded text, for a spreadsheet.'
           : ['The file has the stored bytes. To write them again: ', element('code', {}, `ottla produce TOPIC --json --input ${topic}.jsonl`)]),
         matchNotes(matches, query, partitions),

@@ -30,7 +30,7 @@ export function checkDelivery(step, unit) {
   if (step.failed.length > 0) throw undelivered(`${unit} ${spans(step.failed)}`, step);
 }
 
-// Runs `write`, which tells of each part that it has written and of the place after it, and returns the text for the result.
+// Runs `write`, which tells of each part that it has written and of the place after it, if any, and returns the text for the result.
 /** @type {(topic: string, total: number, task: Task, write: (wrote: (records: number, next: string) => void) => Promise<void>) => Promise<string>} */
 export async function withProgress(topic, total, { signal, progress }, write) {
   let written = 0;
@@ -45,13 +45,13 @@ export async function withProgress(topic, total, { signal, progress }, write) {
       progress(state(), written, total);
     });
   } catch (error) {
-    const end = isUnanswered(error) ? `More may have been written, beginning with ${place}.` : `It stopped before ${place}.`;
-    throw new Error(`${state()} ${explain(error)} ${end}`, { cause: error });
+    const end = isUnanswered(error) ? `More may have been written, beginning with ${place}.` : place && `It stopped before ${place}.`;
+    throw new Error(`${state()} ${explain(error)} ${end}`.trim(), { cause: error });
   } finally {
     reloadRecords();
   }
   // As an error, it stays on the screen.
-  if (signal.aborted && written < total) throw new Error(`${state()} It stopped before ${place}.`);
+  if (signal.aborted && place && written < total) throw new Error(`${state()} It stopped before ${place}.`);
   if (written < total) throw new Error(`${state()} The others have been deleted since the preview.`);
   return state();
 }
@@ -89,7 +89,7 @@ async function copySteps(fields, ranges, signal, took) {
 /** @type {(rest: OffsetRange[]) => string} */
 function describeRest(rest) {
   const named = rest.slice(0, NAMED_PARTITIONS).map(one => `offset ${one.start} of partition ${one.partition}`).join(', ');
-  return rest.length > NAMED_PARTITIONS ? `${named} and more` : named || 'the end';
+  return rest.length > NAMED_PARTITIONS ? `${named} and more` : named;
 }
 
 /** @type {(step: CopyStep) => void} */

@@ -109,7 +109,7 @@ export async function upload(name) {
     },
     confirm: 'Upload',
     send: (values, { total, ...checked }, task) => withProgress(name, Number(total), task, wrote => sendPieces(picked(), { ...fieldsOf(values), ...checked }, task.signal, step => {
-      wrote(step.count, `record ${step.read + 1}`);
+      wrote(step.count, step.read < Number(total) ? `record ${step.read + 1}` : '');
       checkDelivery(step, 'record');
       if (step.stopped) throw new Error(`Failed: ${step.stopped}.`);
     })),

@@ -213,6 +213,7 @@ impl Report<'_> {
         let topic = &self.options.target.topic;
         match problem {
             Problem::Expired => format!("Add --current-time, or set retention.ms=-1 for {topic}"),
+            Problem::TimestampOutOfRange => "Add --current-time".into(),
             Problem::KeyOrder => "Copy one partition after the other, with --partition".into(),
             Problem::CustomPartitioner | Problem::SplitKeys => {
                 "Copy to a new topic, or name a hash with -X partitioner=, such as java".into()
