@@ -382,7 +382,8 @@ OPERATIONS = {
 
 # What a client cannot do with Kafka either, where its program cannot tell from the command.
 IMPOSSIBLE = {
-    **{(row, "consumer-invalid-pattern"): "it refuses the pattern itself" for row in ("confluent-kafka", "franz-go", "rdkafka", "java-3.9.2")},
+    **{(row, "consumer-invalid-pattern"): "it refuses the pattern itself"
+       for row in ("confluent-kafka", "confluent-kafka-javascript", "franz-go", "rdkafka", "java-3.9.2")},
     ("platformatic", "consumer-static"): "it leaves for good when it closes",
     ("platformatic", "consumer-migration"): "its classic member fails with ILLEGAL_GENERATION",
     ("franz-go", "consumer-static"): "it does not tell the broker when it closes",

@@ -48,6 +48,8 @@ DEBIAN = {
     "make": "make",
     "openssl": "openssl",
     "openssl headers": "libssl-dev",
+    "zlib headers": "zlib1g-dev",
+    "zstd headers": "libzstd-dev",
     "fuse headers": "libfuse3-dev",
     "pkg-config": "pkg-config",
     "strace": "strace",

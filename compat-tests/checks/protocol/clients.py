@@ -13,7 +13,7 @@ import threading
 import time
 from pathlib import Path
 
-from rig import add_option, certificates, group_columns, matrix, security_columns, software
+from rig import add_option, certificates, confluent_javascript, group_columns, matrix, security_columns, software
 from rig.broker import Broker
 from rig.cluster import Cluster
 from rig.software import go, go_tests, java, kcat, node, python, python_tests, rust, with_arguments
@@ -39,6 +39,7 @@ ROWS = {
     "aiokafka": python("aio_kafka.py", *AIOKAFKA),
     "kafkajs": node("kafkajs.js", *KAFKAJS),
     "platformatic": node("platformatic.js", *PLATFORMATIC),
+    "confluent-kafka-javascript": confluent_javascript.program("confluent.js"),
     "kafka-node": node("kafka_node.js", *KAFKA_NODE),
     "franz-go": go("franz-go"),
     "kafka-go": go("kafka-go"),
@@ -82,6 +83,7 @@ SECURED = {
        for name, packages in {"confluent-kafka": CONFLUENT, "kafka-python": KAFKA_PYTHON, "aiokafka": AIOKAFKA}.items()},
     **{name: with_arguments(node("secured.js", *packages), name)
        for name, packages in {"kafkajs": KAFKAJS, "platformatic": PLATFORMATIC, "kafka-node": KAFKA_NODE}.items()},
+    "confluent-kafka-javascript": with_arguments(confluent_javascript.program("secured.js"), "confluent-kafka-javascript"),
     **{name: go("go-secured", name) for name in ("franz-go", "kafka-go")},
     **{f"sarama-{name}": go("go-secured", "sarama", version)
        for name, version in {"0.10": "0.10.2.0", "0.11": "0.11.0.0", "2.0": "2.0.0", "4.3": "4.3.1"}.items()},
@@ -94,7 +96,8 @@ SECURED = {
 # The rows that have other group protocols than the classic one, with their programs and the protocols. See rig/group_columns.py.
 GROUPS = {
     "confluent-kafka": (python("members.py", *CONFLUENT), ("consumer", "share")),
-    "platformatic": (node("members.js", *PLATFORMATIC), ("consumer",)),
+    "platformatic": (with_arguments(node("members.js", *PLATFORMATIC), "platformatic"), ("consumer",)),
+    "confluent-kafka-javascript": (with_arguments(confluent_javascript.program("members.js"), "confluent-kafka-javascript"), ("consumer",)),
     "franz-go": (go("franz-go", "members"), ("consumer", "share")),
     "rdkafka": (with_arguments(rust("members"), "rdkafka"), ("consumer",)),
     "krafka": (with_arguments(rust("members"), "krafka"), ("consumer", "share")),

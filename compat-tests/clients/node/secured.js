@@ -69,6 +69,42 @@ async function platformatic (job) {
   }
 }
 
+async function confluent (job) {
+  const { Kafka } = require('@confluentinc/kafka-javascript').KafkaJS
+  // This client only logs that a login or a fetch was refused, and tries again.
+  const refused = Promise.withResolvers()
+  const ignore = () => {}
+  const error = text => {
+    const found = /SASL authentication error.*|\w+ authorization failed/.exec(text)
+    if (found) refused.reject(new Error(found[0]))
+  }
+  const logger = { error, warn: ignore, info: ignore, debug: ignore, setLogLevel: ignore, namespace: () => logger }
+  const oauthBearerProvider = async () => ({ value: job.token, principal: job.user, lifetime: Date.now() + 3_600_000 })
+  const sasl = saslOptions(job, job.mechanism === 'OAUTHBEARER' && { oauthBearerProvider })
+  const kafka = new Kafka({
+    kafkaJS: { brokers: [job.address], ssl: Boolean(job.tls), ...sasl && { sasl }, logger },
+    'ssl.ca.location': `${job.certificates}/ca.pem`,
+    ...job.tls === 'mutual' && { 'ssl.certificate.location': `${job.certificates}/client.pem`, 'ssl.key.location': `${job.certificates}/client.key` },
+  })
+  const client = job.action === 'produce' ? kafka.producer() : kafka.consumer({ kafkaJS: { groupId: job.group, fromBeginning: true, autoCommit: false, maxWaitTimeInMs: 100 } })
+  const transfer = async () => {
+    await client.connect()
+    if (job.action === 'produce') {
+      for (let sent = 0; sent < job.count; sent++) {
+        report('record', (await client.send({ topic: job.topic, messages: [{ value: job.value }] }))[0].baseOffset)
+      }
+    } else {
+      await client.subscribe({ topic: job.topic })
+      await read(job, (record, fail) => client.run({ eachMessage: ({ message }) => record(message.value) }).catch(fail))
+    }
+  }
+  try {
+    await Promise.race([transfer(), refused.promise])
+  } finally {
+    await client.disconnect()
+  }
+}
+
 async function kafkaNode (job) {
   const { ConsumerGroup, KafkaClient, Producer } = require('kafka-node')
   if (job.mechanism && job.mechanism !== 'PLAIN') throw new Skip('PLAIN is its only mechanism')
@@ -99,7 +135,7 @@ function describe (error) {
 }
 
 async function main () {
-  const run = { kafkajs, platformatic, 'kafka-node': kafkaNode }[process.argv[2]]
+  const run = { kafkajs, platformatic, 'confluent-kafka-javascript': confluent, 'kafka-node': kafkaNode }[process.argv[2]]
   for await (const line of createInterface({ input: process.stdin })) {
     const job = Object.fromEntries(FIELDS.map((name, index) => [name, line.split('\t')[index]]))
     await run({ ...job, count: Number(job.count) }).then(
