@@ -1,5 +1,6 @@
 # A change must pass the jobs `test`, `lint` and `quick`. `.ci/run` does the same on any machine.
 # A tag is published when those jobs and the builds have passed. The job `full` runs each night and on request, and does not hold up a release.
+# The runners are not the newest: Ubuntu 26.04 lacks the conda that provides micromamba, and what is built on macOS 15 also runs on later versions.
 name: CI
 
 on:
@@ -28,14 +29,14 @@ jobs:
       CARGO_INCREMENTAL: "0"
       CARGO_PROFILE_DEV_DEBUG: "false"
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - &rust
         run: rustup toolchain install 1.100 --profile minimal --component clippy,rustfmt && rustup default 1.100
       - &room
         name: Make room for builds and images
         run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet /usr/share/swift
       - &cache
-        uses: actions/cache@v5
+        uses: actions/cache@v6
         with:
           path: |
             ~/.cargo/registry
@@ -50,7 +51,7 @@ jobs:
     timeout-minutes: 45
     env: *lean-builds
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - *rust
       - &languages
         uses: ./.github/actions/languages
@@ -62,7 +63,7 @@ jobs:
     timeout-minutes: 90
     env: *lean-builds
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - *rust
       - *languages
       - *room
@@ -89,7 +90,7 @@ jobs:
     timeout-minutes: 240
     env: *lean-builds
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           # The check `operations` upgrades from the last release.
           fetch-depth: 0
@@ -107,14 +108,14 @@ jobs:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: PGO=required docker/build --in-container && docker compose -f docker/compose.yaml up --wait
 
   macos:
     runs-on: macos-15
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
       - *languages
       - run: compat-tests/run unit stored-data
@@ -128,7 +129,7 @@ jobs:
       CARGO_INCREMENTAL: "0"
       CARGO_PROFILE_DEV_DEBUG: "false"
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: rustup toolchain install 1.100 --profile minimal --target x86_64-pc-windows-gnu && rustup default 1.100
       - *languages
       - run: sudo apt-get update -q && sudo apt-get install -y -q gcc-mingw-w64-x86-64-win32
@@ -136,13 +137,13 @@ jobs:
         run: |
           binary=$(docker/compile "$PROFILE" --windows)
           compat-tests/windows-kit "$binary" target/windows
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: windows-packages
           path: target/windows/publish
           overwrite: true
           retention-days: ${{ env.PROFILE == 'dist' && 30 || 1 }}
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: windows-kit
           path: target/windows/kit
@@ -161,8 +162,8 @@ jobs:
       CARGO_PROFILE_DEV_DEBUG: "false"
     # One command in each step, since PowerShell goes on after a failure.
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v7
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           name: windows-kit
           path: target/kit
@@ -181,7 +182,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 300
     steps: &build
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - *languages
       - if: github.ref_type == 'tag'
         run: packages/release check "$GITHUB_REF_NAME"
@@ -197,7 +198,7 @@ jobs:
           docker/build && docker compose -f docker/compose.yaml up --wait
           docker/build --dev && docker run --rm ottla:dev ottla config --print | grep ottla.dev.enable=true
       - run: packages/release build
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.runner }}
           path: target/publish
@@ -226,16 +227,16 @@ jobs:
       WINDOWS_RESULT: skipped
       CHANNELS: github go image pypi
     steps: &publish
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v7
+      - uses: actions/download-artifact@v8
         with:
           pattern: ${{ env.RUNNERS }}
           path: target/publish
           merge-multiple: true
       - if: env.WINDOWS_RESULT == 'success'
-        uses: actions/download-artifact@v7
+        uses: actions/download-artifact@v8
         with:
           name: windows-packages
           path: target/publish
@@ -280,7 +281,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
       - *languages
       - run: packages/build crate

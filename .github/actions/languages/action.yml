@@ -4,19 +4,20 @@ description: Installs the versions of Python, Java, Maven, Node and Go that the 
 runs:
   using: composite
   steps:
-    - uses: actions/setup-python@v6
+    - uses: actions/setup-python@v7
       with:
         python-version-file: .python-version
-    - uses: actions/setup-java@v5
+    - uses: actions/setup-java@v6
       with:
         distribution: temurin
         java-version: 25
-    - uses: actions/setup-node@v5
+    - uses: actions/setup-node@v7
       with:
         node-version: 26
-    - uses: actions/setup-go@v6
+    - uses: actions/setup-go@v7
       with:
         go-version-file: packages/go/go.mod
+        go-version-file-latest-patch: true
         cache: false
     # On Windows, the tests use the Maven of their kit.
     - if: runner.os != 'Windows'
