@@ -3,7 +3,7 @@
 # docs/reference/image.md has the arguments. Nothing here needs BuildKit.
 # Scripts run through bash, because a clone may have lost their modes.
 # The base image has its full name, because Podman has no default registry.
-ARG OTTLA_BASE_IMAGE=docker.io/library/rust:1.100-bookworm
+ARG OTTLA_BASE_IMAGE=docker.io/library/rust:1.100-trixie
 # Not empty if the builder knows --start-interval. Only a recent BuildKit defines TARGETSTAGE.
 ARG OTTLA_NEW_BUILDER=$TARGETSTAGE
 
