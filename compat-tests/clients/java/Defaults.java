@@ -2,7 +2,6 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
-import java.util.Scanner;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
@@ -25,9 +24,8 @@ public class Defaults {
         String address = arguments[1];
         String name = arguments[2];
         System.out.println("ready");
-        var input = new Scanner(System.in);
-        int consumers = Integer.parseInt(input.nextLine());
-        var closing = CompletableFuture.runAsync(input::hasNextLine);
+        int consumers = Integer.parseInt(IO.readln());
+        var closing = CompletableFuture.runAsync(IO::readln);
         switch (kind) {
             case "share" -> share(address, name, closing);
             case "streams" -> stream(address, name, "streams", closing);

@@ -1,5 +1,4 @@
 import java.util.Map;
-import java.util.Scanner;
 import java.util.concurrent.ExecutionException;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -15,10 +14,9 @@ public class ImpatientProducer {
         try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
             producer.initTransactions();
             producer.beginTransaction();
-            var lines = new Scanner(System.in);
-            while (lines.hasNextLine()) {
+            for (String line; (line = IO.readln()) != null; ) {
                 try {
-                    follow(producer, topic, lines.nextLine().split(" "));
+                    follow(producer, topic, line.split(" "));
                     System.out.println("ok");
                 } catch (KafkaException | IllegalStateException | ExecutionException error) {
                     // The sender fails a record before it fails the transaction. An abort in between leaves Java 3.9 unable to begin another.

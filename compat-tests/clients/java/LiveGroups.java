@@ -175,8 +175,8 @@ public class LiveGroups {
         brokers = arguments[1];
         new Sender().start();
         Queue<List<Client>> members = new ArrayDeque<>();
-        for (Scanner input = new Scanner(System.in); input.hasNextLine(); ) {
-            switch (input.nextLine()) {
+        for (String command; (command = IO.readln()) != null; ) {
+            switch (command) {
                 case "join" -> {
                     List<Client> added = List.of(new Reader(), new Worker(), new Counter());
                     added.forEach(Thread::start);

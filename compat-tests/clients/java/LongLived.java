@@ -1,7 +1,6 @@
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
-import java.util.Scanner;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -20,8 +19,7 @@ public class LongLived {
         var idempotent = producer(address, "enable.idempotence", true);
         var transactional = producer(address, "transactional.id", name);
         transactional.initTransactions();
-        for (var lines = new Scanner(System.in); lines.hasNextLine();) {
-            String line = lines.nextLine();
+        for (String line; (line = IO.readln()) != null; ) {
             plain.send(new ProducerRecord<>(name, line + " plain")).get();
             idempotent.send(new ProducerRecord<>(name, line + " idempotent")).get();
             transactional.beginTransaction();

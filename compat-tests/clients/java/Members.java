@@ -1,6 +1,5 @@
 // The group columns of the Java rows, for all versions of the client. rig/group_columns.py describes the input and the output.
 
-import java.io.*;
 import java.time.Duration;
 import java.util.*;
 import java.util.function.Function;
@@ -18,14 +17,13 @@ public class Members {
         List<String> run(String command, List<String> arguments) throws Exception;
     }
 
-    public static void main(String[] arguments) throws IOException {
+    public static void main(String[] arguments) {
         serve(join -> join.protocol.equals("share") ? new ShareMember(join) : new ConsumerMember(join));
     }
 
-    static void serve(Function<Join, Member> join) throws IOException {
+    static void serve(Function<Join, Member> join) {
         Map<String, Member> members = new HashMap<>();
-        BufferedReader input = new BufferedReader(new InputStreamReader(System.in));
-        for (String line; (line = input.readLine()) != null; ) {
+        for (String line; (line = IO.readln()) != null; ) {
             String[] f = line.split("\t", -1);
             try {
                 List<String> words = List.of();

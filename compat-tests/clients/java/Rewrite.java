@@ -50,6 +50,6 @@ public class Rewrite {
         for (var file : set.getFileList()) {
             files.add(FileDescriptor.buildFrom(file, files.toArray(FileDescriptor[]::new)));
         }
-        return DynamicMessage.parseFrom(files.get(files.size() - 1).findMessageTypeByName("Order"), record).toByteArray();
+        return DynamicMessage.parseFrom(files.getLast().findMessageTypeByName("Order"), record).toByteArray();
     }
 }

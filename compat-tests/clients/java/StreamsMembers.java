@@ -1,7 +1,6 @@
 // The group columns of Kafka Streams: each member is an instance of an application that counts keys. rig/group_columns.py describes the input
 // and the output.
 
-import java.io.IOException;
 import java.util.*;
 import java.util.concurrent.*;
 import org.apache.kafka.common.serialization.Serdes;
@@ -15,7 +14,7 @@ public class StreamsMembers implements Members.Member {
     final KafkaStreams streams;
     volatile Throwable failure;
 
-    public static void main(String[] arguments) throws IOException {
+    public static void main(String[] arguments) {
         Members.serve(StreamsMembers::new);
     }
 
