@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { spawnSync } from "node:child_process";
-import { closeSync, cpSync, mkdtempSync, openSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdtempDisposable, open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -151,14 +152,9 @@ test("a client certificate is a login", { skip: !CERTIFICATES && "needs CERTIFIC
   assert.deepEqual(await broker.hints(), []);
 });
 
-test("a rotated log is read from its start", () => {
-  const directory = mkdtempSync(join(tmpdir(), "ottla-log-"));
-  const log = openSync(join(directory, "node.log"), "w+");
-  try {
-    writeFileSync(log, "new");
-    assert.deepEqual([read(log, 3), read(log, 100)], ["", "new"]);
-  } finally {
-    closeSync(log);
-    rmSync(directory, { recursive: true });
-  }
+test("a rotated log is read from its start", async () => {
+  await using directory = await mkdtempDisposable(join(tmpdir(), "ottla-log-"));
+  await using log = await open(join(directory.path, "node.log"), "w+");
+  await log.write("new");
+  assert.deepEqual([read(log.fd, 3), read(log.fd, 100)], ["", "new"]);
 });

@@ -79,7 +79,7 @@ final class TestWindow {
     JsonObject await(String condition, Duration timeout) throws InterruptedException {
         // The broker refuses a timeout that is out of range, and names the range.
         long timeoutMs = TimeUnit.MILLISECONDS.convert(timeout);
-        int httpTimeoutMs = (int) Math.max(0, Math.min(timeoutMs, Integer.MAX_VALUE - WAIT_MARGIN_MS)) + WAIT_MARGIN_MS;
+        int httpTimeoutMs = Math.clamp(timeoutMs, 0, Integer.MAX_VALUE - WAIT_MARGIN_MS) + WAIT_MARGIN_MS;
         String path = "/wait/" + condition + "&timeout_ms=" + timeoutMs + "&since=" + start().timeMs();
         ControlClient client = client();
         // On a thread, because a read from a socket ignores the interrupt that ends a test after its own timeout.
