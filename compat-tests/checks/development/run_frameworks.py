@@ -43,9 +43,10 @@ public class Main {
 }
 """
 BOOT_JARS = ["org.springframework.boot:spring-boot-kafka:4.2.1", "org.springframework.boot:spring-boot-autoconfigure:4.2.1"]
-STREAM_JARS = ["org.springframework.cloud:spring-cloud-stream-binder-kafka:4.3.0", "org.slf4j:slf4j-api:2.0.17"]
+STREAM_JARS = ["org.springframework.cloud:spring-cloud-stream-binder-kafka:5.1.1", "org.slf4j:slf4j-api:2.0.20"]
+# This micronaut-kafka is built for Micronaut 4.
 MICRONAUT_JARS = ["io.micronaut.kafka:micronaut-kafka:5.9.0",
-                  *(f"io.micronaut:micronaut-{part}:4.9.9" for part in ("messaging", "json-core", "jackson-databind", "inject", "context"))]
+                  *(f"io.micronaut:micronaut-{part}:4.10.15" for part in ("messaging", "json-core", "jackson-databind", "inject", "context"))]
 APPLICATIONS = [
     Application(BOOT_JARS, BOOT, [f"spring.kafka.{client}.bootstrap-servers" for client in ("producer", "consumer", "streams")],
                 [f"SPRING_KAFKA_{client}_BOOTSTRAP_SERVERS" for client in ("PRODUCER", "CONSUMER", "STREAMS")]),
@@ -58,11 +59,13 @@ APPLICATIONS = [
 
 # Spring Boot 3.2 has another parser of placeholders than 3.4 and later.
 BOOT_VERSIONS = {
-    "3.2": ["org.springframework.boot:spring-boot-autoconfigure:3.2.12", "org.springframework.kafka:spring-kafka:3.1.10"],
+    # Its own Kafka client cannot log in on Java 25, because it calls Subject.getSubject.
+    "3.2": ["org.springframework.boot:spring-boot-autoconfigure:3.2.12", "org.springframework.kafka:spring-kafka:3.1.10",
+            "org.apache.kafka:kafka-clients:3.9.2"],
     "3.5": ["org.springframework.boot:spring-boot-autoconfigure:3.5.16", "org.springframework.kafka:spring-kafka:3.3.16"],
     "4.2": BOOT_JARS,
 }
-YAML_JAR = "org.yaml:snakeyaml:2.4"
+YAML_JAR = "org.yaml:snakeyaml:2.7"
 # Starts an application for each file of settings, and connects each kind of client.
 SECURED_MAIN = """
 import java.util.*;
