@@ -39,7 +39,7 @@ def kafka_python(*packages: str) -> Callable[[], list[str]]:
 
 
 PROGRAMS = {
-    JAVA: software.java("Mistakes.java", "org.apache.kafka:kafka-clients:4.4.0", "org.slf4j:slf4j-simple:1.7.36"),
+    JAVA: software.java("Mistakes.java", "org.apache.kafka:kafka-clients:4.4.0", f"org.slf4j:slf4j-simple:{software.SLF4J}"),
     LIBRDKAFKA: with_arguments(software.python("mistakes.py", *CONFLUENT), "librdkafka"),
     KCAT: kcat,
     PYTHON_3: kafka_python("kafka-python==3.0.13"),

@@ -17,6 +17,7 @@ PARENT_POM = REPOSITORY / "packages/pom.xml"
 JAVA = REPOSITORY / "packages/java"
 SPRING_KAFKA = REPOSITORY / "packages/spring-kafka"
 NPM = REPOSITORY / "packages/npm"
+# The line of JUnit against which packages/pom.xml compiles.
 JUNIT = "org.junit.platform:junit-platform-console-standalone:1.14.5"
 
 # `lint` and the preparation of `faults` ask for the same builds at the same time.

@@ -86,7 +86,7 @@ def node(name: str, *arguments: str) -> Build:
 
 
 def java(name: str, *arguments: str) -> Build:
-    return with_arguments(software.java(SOURCES / name, *STREAMS, "org.slf4j:slf4j-nop:1.7.36"), *arguments)
+    return with_arguments(software.java(SOURCES / name, *STREAMS, software.NO_LOGGING), *arguments)
 
 
 def go(name: str) -> Build:
@@ -202,7 +202,7 @@ SERVICES = {
     "pg-jobs": Service(with_pg("jobs.js"), PASS, CHARGES, only=STEP_FAULTS),
     "pg-positions": Service(python("positions.py", packages=(*AIOKAFKA, "asyncpg==0.32.0")), PASS, [*VIA, *tables("payments")], only=DATABASE_FAULTS),
     "pg-retries": invoicing(with_pg("invoices.js", "retries"), PASS),
-    "pg-batches": invoicing(software.java(SOURCES / "Batches.java", *STREAMS, "org.postgresql:postgresql:42.7.15", "org.slf4j:slf4j-nop:1.7.36"), PASS, "JDBC_URL"),
+    "pg-batches": invoicing(software.java(SOURCES / "Batches.java", *STREAMS, "org.postgresql:postgresql:42.7.15", software.NO_LOGGING), PASS, "JDBC_URL"),
 
     "billing": Service(software.python(EXAMPLE / "billing.py", *CONFLUENT), FAIL,
                        must_fail=["killed-while-writing", *REFUSALS, *BAD_RECORDS], may_fail=["killed-after-commit", "killed-when-caught-up", "stopped"]),

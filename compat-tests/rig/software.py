@@ -21,7 +21,10 @@ CLIENTS = HERE / "clients"
 
 # Apache Kafka: the reference broker, and its command line tools.
 KAFKA_COORDINATES = ("org.apache.kafka:kafka_2.13:4.4.0", "org.apache.kafka:kafka-tools:4.4.0",
-                     "org.apache.logging.log4j:log4j-slf4j-impl:2.25.1", "org.apache.logging.log4j:log4j-core:2.25.1")
+                     "org.apache.logging.log4j:log4j-slf4j-impl:2.26.1", "org.apache.logging.log4j:log4j-core:2.26.1")
+# Kafka's jars bring the API of this version, which cannot load the loggers of SLF4J 2.
+SLF4J = "1.7.36"
+NO_LOGGING = f"org.slf4j:slf4j-nop:{SLF4J}"
 # Kafka 4.4 uses sun.misc.Unsafe and native codecs, and the warnings about them would get into compared output.
 JVM = ["java", "-Xshare:auto", "-XX:TieredStopAtLevel=1", "--sun-misc-unsafe-memory-access=allow", "--enable-native-access=ALL-UNNAMED"]
 JAVAC_FLAGS = ["--release", "25", "-Xlint:all", "-Xmaxwarns", "10000"]

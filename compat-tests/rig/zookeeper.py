@@ -63,7 +63,7 @@ RECIPES = {
 
 
 def jars(release: str) -> Path:
-    return software.jars(f"org.apache.kafka:kafka_2.13:{release}", "org.slf4j:slf4j-reload4j:1.7.36")
+    return software.jars(f"org.apache.kafka:kafka_2.13:{release}", f"org.slf4j:slf4j-reload4j:{software.SLF4J}")
 
 
 def java(release: str, main: str) -> list[str]:

@@ -16,8 +16,8 @@ from rig.broker import Broker, free_ports
 from rig.steps import expect, require, run_steps, select_steps
 from rig.view_records import post
 
-PYTHON = ("confluent-kafka[avro,schemaregistry]==2.16.2", "cramjam==2.15.1")
-JAVA = ("org.apache.avro:avro:1.12.2", "org.slf4j:slf4j-nop:1.7.36")
+PYTHON = ("confluent-kafka[avro,schemaregistry]==2.16.2", "cramjam==2.16.1")
+JAVA = ("org.apache.avro:avro:1.12.2", "org.slf4j:slf4j-nop:2.0.20")
 # Bytes of memory for each byte of input.
 MAX_MEMORY_FACTOR = 10
 

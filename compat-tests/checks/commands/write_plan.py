@@ -22,7 +22,7 @@ from rig.terminal import LocalBroker, local_broker
 from rig.values import same
 
 CLIENTS = {
-    "java": software.java("Keys.java", "org.apache.kafka:kafka-clients:4.4.0", "org.slf4j:slf4j-nop:1.7.36"),
+    "java": software.java("Keys.java", "org.apache.kafka:kafka-clients:4.4.0", software.NO_LOGGING),
     "librdkafka": software.python("keys.py", "confluent-kafka==2.16.2"),
     "sarama": software.go("sarama", "keys"),
 }

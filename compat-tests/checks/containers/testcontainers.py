@@ -19,9 +19,9 @@ DEV_IMAGE = "ottla-dev:8.0.0"
 TARGETS = {"kafka": IMAGE, "dev": DEV_IMAGE}
 # For ContainerRecipes.java. No real image has these names.
 ALIASES = ("ottla-unversioned", "apache/kafka:ottla")
-JAVA = ("org.testcontainers:testcontainers-kafka:2.0.5", "org.apache.kafka:kafka-clients:4.4.0", "org.slf4j:slf4j-nop:1.7.36")
+JAVA = ("org.testcontainers:testcontainers-kafka:2.0.5", "org.apache.kafka:kafka-clients:4.4.0", software.NO_LOGGING)
 SPRING = ("org.springframework.boot:spring-boot-starter-kafka:4.2.1", "org.springframework.boot:spring-boot-testcontainers:4.2.1",
-          "org.testcontainers:testcontainers-kafka:2.0.5", "org.slf4j:slf4j-api:2.0.17")
+          "org.testcontainers:testcontainers-kafka:2.0.5", "org.slf4j:slf4j-api:2.0.20")
 QUARKUS = ("io.quarkus:quarkus-kafka-client-deployment:3.38.1", "org.testcontainers:testcontainers-kafka:2.0.5")
 
 

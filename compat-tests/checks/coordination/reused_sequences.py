@@ -29,7 +29,7 @@ ATTEMPTS = 4
 PATIENCE_SECONDS = 90
 LIBRDKAFKA = software.python("impatient_producer.py", "confluent-kafka==2.16.2")
 KAFKAJS = software.node("transactional_producer.js", "kafkajs@2.2.4")
-JAVA_3 = software.java("ImpatientProducer.java", "org.apache.kafka:kafka-clients:3.9.2", "org.slf4j:slf4j-nop:1.7.36")
+JAVA_3 = software.java("ImpatientProducer.java", "org.apache.kafka:kafka-clients:3.9.2", software.NO_LOGGING)
 JAVA_4 = software.java("ImpatientProducer.java", *software.KAFKA_COORDINATES)
 KAFKA_PYTHON = software.python("impatient_kafka_python.py", "kafka-python==3.0.13")
 FRANZ_GO = software.go("franz-go", "impatient")

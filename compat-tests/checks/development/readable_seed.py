@@ -5,7 +5,6 @@ The records have two versions of each schema, references, nested messages, and a
 import argparse
 import contextlib
 import json
-import shutil
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,8 +17,8 @@ from rig.steps import expect, refute, require, run_steps, select_steps
 from rig.values import same
 
 CLIENT = software.python("readable_records.py", *PYTHON)
-JAVA = software.java("Rewrite.java", "org.apache.avro:avro:1.12.2", "com.fasterxml.jackson.core:jackson-databind:2.20.2",
-                     "com.google.protobuf:protobuf-java:4.31.1", "org.slf4j:slf4j-nop:1.7.36")
+JAVA = software.java("Rewrite.java", "org.apache.avro:avro:1.12.2", "com.fasterxml.jackson.core:jackson-databind:2.23.1",
+                     "com.google.protobuf:protobuf-java:4.37.1", "org.slf4j:slf4j-nop:2.0.20")
 # The part of the recipe in docs/develop/export-a-seed.md that is for decoded records.
 RECIPE = '(.value | objects | .email | values) = "user@example.com"'
 MIN_SHARE = 0.99
@@ -40,7 +39,7 @@ class Source:
         return tool(self.binary, "export", folder, "-b", self.broker, "--all-records", *options, code=code).stderr
 
     def copy(self) -> Path:
-        return Path(shutil.copytree(self.folder, Path(tempfile.mkdtemp(dir=self.directory), "kafka")))
+        return self.folder.copy(Path(tempfile.mkdtemp(dir=self.directory), "kafka"))
 
     @contextlib.contextmanager
     def seeded(self, folder: Path) -> Iterator[tuple[str, str]]:

@@ -21,7 +21,7 @@ from rig.values import same
 
 GUIDE = software.HERE.parent / "docs/develop/export-a-seed.md"
 REFERENCE = software.HERE.parent / "docs/reference/seeds.md"
-LOOKUPS = software.java("Lookups.java", *STREAMS, "org.slf4j:slf4j-nop:1.7.36")
+LOOKUPS = software.java("Lookups.java", *STREAMS, software.NO_LOGGING)
 USER = {"type": "record", "name": "User", "fields": [{"name": "email", "type": "string"}, {"name": "tags", "type": {"type": "array", "items": "string"}}]}
 # The schema id 1, and what avro.Marshal of github.com/hamba/avro/v2 2.31.0 writes for {"email": "zoe@corp.example", "tags": ["new"]}.
 FROM_GO = "\0\0\0\0\x01 zoe@corp.example\x01\x08\x06new\0"

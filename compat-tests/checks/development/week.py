@@ -22,7 +22,7 @@ from rig.seeds import contents, serving, tool, write_folder
 from rig.steps import expect, refute, require, run_steps, select_steps, until
 from rig.values import same
 
-TOTALS = software.java("Totals.java", *STREAMS, "org.apache.avro:avro:1.12.2", "org.slf4j:slf4j-nop:1.7.36")
+TOTALS = software.java("Totals.java", *STREAMS, "org.apache.avro:avro:1.12.2", software.NO_LOGGING)
 ORDERS = software.python("orders.py", *PYTHON)
 WHOLE = ("--all-records", "--groups")
 UNSETTLED = "were committing at each try"

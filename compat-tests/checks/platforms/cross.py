@@ -22,8 +22,7 @@ from rig.toolchain import TARGET_DIR
 MACOS = "aarch64-apple-darwin"
 LINUX = "aarch64-unknown-linux-gnu"
 SYSROOT = Path("/usr/aarch64-linux-gnu")
-# The linker of Zig 0.15 crashes on the objects of aws-lc for macOS.
-ZIG = ("ziglang==0.16.0", "cargo-zigbuild==0.24.1")
+ZIG = ("ziglang==0.17.1", "cargo-zigbuild==0.25.1")
 # The magic number of 64-bit Mach-O, and CPU_TYPE_ARM64.
 MACH_O_ARM64 = struct.pack("<II", 0xFEEDFACF, 0x0100000C)
 # In the order of their numbers in a batch's attributes.
@@ -108,7 +107,7 @@ def arm64_linux_keeps_records_of_all_codecs_through_a_kill() -> None:
 
 
 def static_arm64_binary_of_the_image_links_and_serves() -> None:
-    """With the script, the GCC and the glibc that the Dockerfile uses on a Mac."""
+    """With the script that the Dockerfile uses on a Mac, and like there with Debian's GCC and glibc."""
     software.need("aarch64-linux-gnu-gcc")
     if not (SYSROOT / "lib/libc.a").exists():
         software.need("arm64 headers")

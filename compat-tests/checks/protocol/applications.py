@@ -21,8 +21,9 @@ STREAMS = ("org.apache.kafka:kafka-streams:4.4.0",)
 # The file connector and the smoke test of Streams, which only test jars have, are not published for 4.4.
 CONNECT = ("org.apache.kafka:connect-runtime:4.3.1", "org.apache.kafka:connect-json:4.3.1", "org.apache.kafka:connect-file:4.3.1")
 SMOKE = ("org.apache.kafka:kafka-streams:4.3.1:test", "org.apache.kafka:kafka-clients:4.3.1:test", "org.apache.kafka:kafka-streams:4.3.1")
-FLINK = ("org.apache.flink:flink-connector-kafka:5.0.0-2.2", "org.apache.flink:flink-connector-base:2.2.1", "org.apache.flink:flink-streaming-java:2.2.1",
-         "org.apache.flink:flink-clients:2.2.1")
+# There is no Kafka connector for Flink 2.4 yet.
+FLINK = ("org.apache.flink:flink-connector-kafka:5.1.0-2.3", "org.apache.flink:flink-connector-base:2.3.0", "org.apache.flink:flink-streaming-java:2.3.0",
+         "org.apache.flink:flink-clients:2.3.0")
 SMOKE_TEST = "smoke-test"
 # An application has failed if its output is not correct and nothing was written to it for so long.
 PATIENCE_SECONDS = 180

@@ -28,7 +28,7 @@ def clients(version):
 # each operation: `operation TAB ok|skip|FAIL TAB detail`.
 KAFKA_PYTHON = ("kafka-python==3.0.13", "lz4==4.4.5", "zstandard==0.26.0", "python-snappy==0.7.3")
 CONFLUENT = ("confluent-kafka==2.16.2",)
-AIOKAFKA = ("aiokafka==0.15.0", "cramjam==2.15.1")
+AIOKAFKA = ("aiokafka==0.15.0", "cramjam==2.16.1")
 KAFKAJS = ("kafkajs@2.2.4", "kafkajs-snappy@1.1.0", "@platformatic/wasm-utils@0.5.0")
 PLATFORMATIC = ("@platformatic/kafka@2.20.0",)
 KAFKA_NODE = ("kafka-node@5.0.0", "snappyjs@0.7.0")

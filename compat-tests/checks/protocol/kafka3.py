@@ -35,6 +35,7 @@ DEFAULT = 5
 SMALL = {"segment.bytes": "10000"}
 REMOVED = {"message.format.version": "3.0-IV1", "message.downconversion.enable": "true", "message.timestamp.difference.max.ms": str(3 * HOUR_MS)}
 KAFKAJS = software.node("first_start.js", "kafkajs@2.2.4")
+# pykafka imports pkg_resources, which later releases of setuptools lack.
 PYKAFKA = ("pykafka==2.8.0", "setuptools==80.9.0")
 TOOLS = ("org.apache.kafka:kafka-tools:3.9.2", "org.apache.kafka:kafka_2.13:3.9.2")
 # Each with its topic, and with parts of what it must print.
@@ -227,7 +228,7 @@ def commits_for_lag_monitors(address: str) -> None:
 
 
 def missing_group_in_java(address: str) -> None:
-    program = software.java("MissingGroup.java", clients.clients("4.4.0"), "org.slf4j:slf4j-nop:1.7.36")
+    program = software.java("MissingGroup.java", clients.clients("4.4.0"), software.NO_LOGGING)
     same(software.sh([*program(), address], timeout=120).strip(), "Dead", "the state")
 
 

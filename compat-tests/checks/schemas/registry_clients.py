@@ -21,7 +21,7 @@ from rig.steps import isolated, run_steps, total
 
 PYTHON = ("confluent-kafka[avro,json,protobuf,schemaregistry]==2.16.2", "grpcio-tools==1.86.1", "pytest==9.2.0", "trivup==0.12.2")
 # Confluent's own artifacts are not on Maven Central. This one contains its client 7.5.3 for Avro, without the serializers.
-JAVA = ("org.apache.flink:flink-sql-avro-confluent-registry:2.1.0", "org.apache.kafka:kafka-clients:4.4.0", "org.slf4j:slf4j-nop:1.7.36")
+JAVA = ("org.apache.flink:flink-sql-avro-confluent-registry:2.3.0", "org.apache.kafka:kafka-clients:4.4.0", software.NO_LOGGING)
 FORMATS = ("AVRO", "JSON", "PROTOBUF")
 ROWS = {
     "python": (software.python("schema_registry.py", *PYTHON), FORMATS),

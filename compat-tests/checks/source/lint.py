@@ -12,7 +12,7 @@ from pathlib import Path
 from rig import libraries, software
 from rig.steps import run_steps, total
 
-RUFF = "ruff==0.17.8"
+RUFF = "ruff==0.17.9"
 MYPY = "mypy==2.5.0"
 NODE_GLOBALS = ("require,module,__dirname,process,console,Buffer,URL,fetch,performance,AbortController,AbortSignal,"
                 "setTimeout,clearTimeout,setInterval,clearInterval,setImmediate")

@@ -22,7 +22,7 @@ from rig.steps import PASSED, Counts, isolated, select_names, total
 
 PYTHON_PACKAGES = ("confluent-kafka[avro,schemaregistry]==2.16.2", "pytest==9.2.0")
 NODE_PACKAGES = ("kafkajs@2.2.4", "vitest@5.1.2", "jest@30.5.2")
-JAVA_PACKAGES = ("org.apache.kafka:kafka-streams:4.4.0", "org.slf4j:slf4j-nop:1.7.36")
+JAVA_PACKAGES = ("org.apache.kafka:kafka-streams:4.4.0", software.NO_LOGGING)
 # The pages mostly wait for brokers, so more of them can run than there are cores.
 PAGES_AT_ONCE = 3
 SIGN_OF_EXAMPLES = re.compile(r"```console|<!-- example|^ *\$ ", re.MULTILINE)

@@ -126,7 +126,7 @@ KAFKA_JVM_PERFORMANCE_OPTS="$KAFKA_JVM_PERFORMANCE_OPTS -XX:SharedArchiveFile=/o
     def install_release(self, home: Path, release: str) -> None:
         version = tuple(map(int, release.split(".")))
         core = f"org.apache.kafka:kafka_{'2.13' if version >= (2, 4) else '2.12'}:{release}"
-        logging = software.KAFKA_COORDINATES[2:] if version >= (4,) else ["org.slf4j:slf4j-reload4j:1.7.36"]
+        logging = software.KAFKA_COORDINATES[2:] if version >= (4,) else [f"org.slf4j:slf4j-reload4j:{software.SLF4J}"]
         # The dependencies of kafka-tools would bring all of Connect. A second logger would warn in the output that tests parse.
         libraries = software.jars(core, "net.sourceforge.argparse4j:argparse4j:0.7.0", *logging).glob("*.jar")
         jars = [jar(f"kafka-tools:{release}"), *(file for file in libraries if not re.match(r"slf4j-log4j12|log4j-1\.2\.", file.name))]
