@@ -45,7 +45,7 @@ async fn print(arguments: &Arguments, out: &mut dyn Write) -> Result<(), Failure
     }
     for refusal in refusals {
         let repeated = refusal["count"].as_u64().filter(|count| *count > 1);
-        let times = repeated.map(|count| format!(" ({count} times)")).unwrap_or_default();
+        let times = repeated.map_or_default(|count| format!(" ({count} times)"));
         writeln!(out, "{}{times}", line("Refused", refusal))?;
     }
     hints.iter().try_for_each(|hint| writeln!(out, "{}", line("Hint", hint)))?;

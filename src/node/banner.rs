@@ -17,7 +17,7 @@ impl Broker {
     /// HOST:PORT of the first listener for clients on this computer, or else of the controller.
     pub(crate) fn bootstrap_server(&self) -> String {
         let first = self.clients.iter().chain(&self.controllers).next();
-        first.map(|it| listeners::reachable(it.local_address()).to_string()).unwrap_or_default()
+        first.map_or_default(|it| listeners::reachable(it.local_address()).to_string())
     }
 
     /// A warning if clients get stored addresses in place of those in the static settings.

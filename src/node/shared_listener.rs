@@ -65,7 +65,7 @@ pub fn dispatcher(
 fn is_for_controller(frame: &[u8]) -> bool {
     let node = || {
         let id = gate::client_id(frame)?;
-        let of_broker = || id.strip_prefix(b"broker-")?.strip_suffix(b"-to-controller");
+        let of_broker = || id.strip_circumfix(b"broker-", b"-to-controller");
         id.strip_prefix(b"raft-client-").or_else(of_broker)
     };
     node().is_some_and(|node| !node.is_empty() && node.iter().all(u8::is_ascii_digit))

@@ -468,7 +468,7 @@ fn find(client: &mut Client, words: &Words) -> Hear {
     let keys = words.list("keys", &words.group());
     let request = FindCoordinatorRequest {
         key: if version < 4 {
-            keys.first().map(|key| Str::from(key.as_str())).unwrap_or_default()
+            keys.first().map_or_default(|key| Str::from(key.as_str()))
         } else {
             Str::default()
         },

@@ -95,7 +95,7 @@ impl Topic {
     fn merged(before: Option<Self>, topic: &MetadataResponseTopic) -> Self {
         // Without an id, lower epochs can be those of a new topic with the same name.
         let before = before.filter(|before| before.id == topic.topic_id && !before.id.is_nil());
-        let mut leaders = before.map(|before| before.leaders).unwrap_or_default();
+        let mut leaders = before.map_or_default(|before| before.leaders);
         leaders.resize(leaders.len().max(topic.partitions.len()), Leader { id: -1, epoch: -1 });
         for partition in &topic.partitions {
             let index = usize::try_from(partition.partition_index).unwrap_or(usize::MAX);

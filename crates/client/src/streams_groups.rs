@@ -83,7 +83,7 @@ pub fn describe(
         group: Group {
             kind: GroupType::Streams,
             state: group.group_state.to_string(),
-            assignor: group.assignor_name.map(String::from).unwrap_or_default(),
+            assignor: group.assignor_name.map_or_default(String::from),
             coordinator,
             members,
             epochs: Some((group.group_epoch, group.assignment_epoch)),

@@ -127,11 +127,11 @@ impl Accepted {
 }
 
 fn read_choices(text: &'static str) -> Option<Vec<&'static str>> {
-    Some(text.strip_prefix('[')?.strip_suffix(']')?.split(", ").collect())
+    Some(text.strip_circumfix('[', ']')?.split(", ").collect())
 }
 
 fn read_range(text: &'static str) -> Option<(Bound, Bound)> {
-    let inner = text.strip_prefix('[')?.strip_suffix(']')?;
+    let inner = text.strip_circumfix('[', ']')?;
     let (low, high) = inner.split_once("...")?;
     let low = low.strip_suffix(',').filter(|bound| !bound.is_empty());
     let high = high.strip_prefix(',').filter(|bound| !bound.is_empty());

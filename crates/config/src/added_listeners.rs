@@ -229,7 +229,7 @@ fn usual_host<'c>(config: &'c Config, first: &Endpoint) -> &'c str {
 
 /// The settings have the listener's prefix, so other listeners keep their keys and mechanisms.
 fn add_security(config: &mut Config) -> Result<(), ConfigError> {
-    let store = key_store(config).into_os_string().into_string();
+    let store = key_store(config).into_string();
     let store = store.map_err(|_| refusal(config, LOGIN, "needs a data directory in UTF-8"))?;
     let mut all = vec![
         (SASL_SSL, keys::SASL_ENABLED_MECHANISMS.name, "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),

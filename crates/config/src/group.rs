@@ -53,7 +53,7 @@ pub fn bounds(config: &Config, name: &str) -> (Option<i32>, Option<i32>) {
 /// The broker's keys for the bounds of a group's key. Either may not exist.
 pub fn bound_keys(name: &str) -> (String, String) {
     let (kind, rest) = name.split_once('.').unwrap_or_default();
-    let rest = rest.strip_prefix("num.").unwrap_or(rest);
+    let rest = rest.trim_prefix("num.");
     (format!("group.{kind}.min.{rest}"), format!("group.{kind}.max.{rest}"))
 }
 

@@ -546,7 +546,7 @@ impl Config {
 
     /// The error for a key that was set, or whose default contradicts another key.
     fn refuse(&self, name: &str, reason: &str) -> ConfigError {
-        let value = self.value(name).map(Value::to_string).unwrap_or_default();
+        let value = self.value(name).map_or_default(Value::to_string);
         let invalid = Invalid::value(name, &value, reason);
         self.invalid(name, invalid, self.origin(name).unwrap_or("default"))
     }

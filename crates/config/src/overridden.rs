@@ -124,7 +124,7 @@ fn warning(
 /// user's default cluster, which may be another one.
 fn bootstrap_server(config: &Config) -> String {
     let endpoint = config.node().advertised_listeners.first().filter(|it| it.port != 0);
-    let url = endpoint.map(ToString::to_string).unwrap_or_default();
+    let url = endpoint.map_or_default(ToString::to_string);
     url.split_once("://").map_or("HOST:PORT", |(_, address)| address).to_owned()
 }
 

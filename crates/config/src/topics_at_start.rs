@@ -174,7 +174,7 @@ fn parse(text: &str) -> Result<TopicAtStart, String> {
         let setting = match word {
             "--if-not-exists" => continue,
             "--config" => words.next().unwrap_or(word),
-            _ => word.strip_prefix("--config=").unwrap_or(word),
+            _ => word.trim_prefix("--config="),
         };
         let Some((key, value)) = setting.split_once('=').filter(|_| !setting.starts_with('-'))
         else {

@@ -165,13 +165,13 @@ impl fmt::Display for Value {
 fn parse_double(text: &str) -> Option<f64> {
     let (negative, unsigned) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
+        None => (false, text.trim_prefix('+')),
     };
     let value = match unsigned {
         "NaN" => f64::NAN,
         "Infinity" => f64::INFINITY,
         _ => {
-            let digits = unsigned.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(unsigned);
+            let digits = unsigned.trim_suffix(['d', 'D', 'f', 'F']);
             if !digits.starts_with(|c: char| c.is_ascii_digit() || c == '.') {
                 return None;
             }

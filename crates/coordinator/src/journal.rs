@@ -148,8 +148,7 @@ impl<R: ShardRecord> ShardJournal<R> {
             return Err(JournalError::TooLarge(about));
         }
         let now = self.clock.wall();
-        let mut batch =
-            BatchBuilder::new(records.first().map(R::batch_options).unwrap_or_default());
+        let mut batch = BatchBuilder::new(records.first().map_or_default(R::batch_options));
         for record in records {
             if let Some((key, value)) = record.encode()? {
                 batch.append(now, Some(&key), value.as_deref());

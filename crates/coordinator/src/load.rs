@@ -4,7 +4,6 @@
 //! machine does not know, and unreadable ones, are ignored and stay in the log. Their number is
 //! logged.
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 
@@ -180,7 +179,7 @@ impl<M: ShardMachine> Loading<M> {
     }
 
     fn fold(&mut self, offset: Offset, record: &M::Record) {
-        let done: Result<(), Infallible> = self.machine.replay(offset, record);
+        let done: Result<(), !> = self.machine.replay(offset, record);
         let Ok(()) = done;
     }
 

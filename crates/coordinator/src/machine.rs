@@ -1,6 +1,5 @@
 //! The interface of state machines that are sharded over the partitions of an internal topic. `[P]`
 
-use std::convert::Infallible;
 use std::fmt::Display;
 
 use bytes::Bytes;
@@ -14,9 +13,7 @@ use ottla_types::{ProducerEpoch, ProducerId};
 
 /// A state machine whose records are in one partition of an internal topic.
 pub trait ShardMachine:
-    Machine<Command: Send, Record: ShardRecord, Answer: Send, Effect: Send, Error = Infallible>
-    + Send
-    + 'static
+    Machine<Command: Send, Record: ShardRecord, Answer: Send, Effect: Send, Error = !> + Send + 'static
 {
     /// The topic with its records.
     const TOPIC: &'static str;

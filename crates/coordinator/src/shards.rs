@@ -160,8 +160,7 @@ impl<M: ShardMachine> Coordinator<M> {
     /// Starts a shard for each partition that this broker leads according to the image, and ends
     /// those of former leader epochs. Call it after the partitions have applied the image.
     pub fn apply(&self, image: &ClusterImage, table: &PartitionTable) {
-        let partitions =
-            image.topic(M::TOPIC).map(|topic| topic.partitions.as_slice()).unwrap_or_default();
+        let partitions = image.topic(M::TOPIC).map_or_default(|topic| topic.partitions.as_slice());
         let mut shards = self.shared.shards.lock();
         let mut before = std::mem::take(&mut *shards);
         for (index, registration) in (0..).zip(partitions) {
@@ -246,8 +245,7 @@ impl<M: ShardMachine> Coordinator<M> {
         image: &ClusterImage,
         command: impl Fn() -> C,
     ) -> Result<Vec<C::Answer>, ErrorCode> {
-        let partitions =
-            image.topic(M::TOPIC).map(|topic| topic.partitions.as_slice()).unwrap_or_default();
+        let partitions = image.topic(M::TOPIC).map_or_default(|topic| topic.partitions.as_slice());
         let mut answers = Vec::new();
         for (shard, registration) in (0..).zip(partitions) {
             if registration.leader == Some(self.shared.local) {
@@ -325,7 +323,7 @@ enum ShardError {
     #[error("cannot load the partition: {0}")]
     Load(#[from] LoadError),
     #[error(transparent)]
-    Run(#[from] RunError<std::convert::Infallible, JournalError>),
+    Run(#[from] RunError<!, JournalError>),
 }
 
 impl ShardError {

@@ -187,7 +187,7 @@ impl Control {
         let head = Request::builder().method(method).uri(path);
         let head = head.header(HOST, address).header(CONTENT_TYPE, "application/json");
         let client = HttpClient { host, port, tls: None, max_body_bytes: MAX_RESPONSE_BYTES };
-        let body = body.map(Value::to_string).unwrap_or_default();
+        let body = body.map_or_default(Value::to_string);
         let failed = |reason: &dyn ToString| {
             Error::Failed(format!(
                 "The broker does not respond at {address}: {}.",
@@ -211,7 +211,7 @@ impl Control {
     /// Returns the list of a route below `/faults/`, such as `requests`.
     pub fn list(&self, name: &str, query: &str) -> Result<Vec<Value>, Error> {
         let mut response = self.call(Method::GET, &format!("{name}{query}"), None)?;
-        Ok(response[name].as_array_mut().map(std::mem::take).unwrap_or_default())
+        Ok(response[name].as_array_mut().map_or_default(std::mem::take))
     }
 
     /// Adds a fault rule, and returns its id.

@@ -156,7 +156,7 @@ impl Shell {
         let mut bytes = Vec::new();
         self.stdout.rewind()?;
         self.stdout.read_to_end(&mut bytes)?;
-        Ok(Some(Ok(String::from_utf8_lossy(&bytes).into_owned())))
+        Ok(Some(Ok(String::from_utf8_lossy_owned(bytes))))
     }
 }
 

@@ -23,7 +23,7 @@ pub fn append_visible(bytes: &[u8], out: &mut Vec<u8>) {
 pub fn visible(text: &str) -> String {
     let mut out = Vec::new();
     append_visible(text.as_bytes(), &mut out);
-    String::from_utf8_lossy(&out).into_owned()
+    String::from_utf8_lossy_owned(out)
 }
 
 /// Appends JSON with escapes for the characters that JSON itself allows raw in strings.

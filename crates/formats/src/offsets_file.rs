@@ -70,7 +70,7 @@ pub fn parse(text: &str, only_group: Option<&str>) -> Result<Vec<Row>, (usize, S
 /// After a space, quotes are part of the value in CSV. No topic or number has any.
 fn unquoted(cell: &str) -> &str {
     let cell = cell.trim();
-    cell.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(cell)
+    cell.strip_circumfix('"', '"').unwrap_or(cell)
 }
 
 /// Whether each value of a record that begins with a quote also ends with one. The library does not

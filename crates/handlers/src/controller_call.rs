@@ -55,5 +55,5 @@ pub fn for_each<T: Clone>(answer: Result<Results<T>, ApiError>, count: usize) ->
 
 /// Code and message of a result.
 pub fn code_and_text<T>(result: &Result<T, ApiError>) -> (i16, Option<Str>) {
-    result.as_ref().err().map(ApiError::to_fields).unwrap_or_default()
+    result.as_ref().err().map_or_default(ApiError::to_fields)
 }

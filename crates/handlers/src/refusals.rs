@@ -149,7 +149,7 @@ impl RequestContext<'_> {
         if is_expected || !self.origin().is_of_client() {
             return;
         }
-        let subject = self.notes.subject.get().map(|it| (**it).clone()).unwrap_or_default();
+        let subject = self.notes.subject.get().map_or_default(|it| (**it).clone());
         if let (ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch, Some((id, epoch))) =
             (code, subject.producer)
         {

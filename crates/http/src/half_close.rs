@@ -5,7 +5,6 @@
 //! response is not ready, these are sent one by one. A client that has left resets the connection at the
 //! first byte, and the next write fails. That cancels its request.
 
-use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -79,7 +78,7 @@ pub async fn serve_request<F: Future<Output = Answer>>(
         let (head, body) = request.into_parts();
         let _unread = unread.lock().take().filter(|_| !body.is_end_stream());
         let answer = respond(head, RequestBody { body, _unread });
-        async { Ok::<_, Infallible>(answer.await) }
+        async { Ok::<_, !>(answer.await) }
     });
     server.keep_alive(false).half_close(true);
     let departure = async {

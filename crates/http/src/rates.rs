@@ -46,7 +46,7 @@ impl Sample {
         Self {
             at: broker.parts.clock.monotonic(),
             busy: busy / broker.request_threads.len().max(1) as u32,
-            log: broker.quorum().map(|quorum| quorum.activity).unwrap_or_default(),
+            log: broker.quorum().map_or_default(|quorum| quorum.activity),
         }
     }
 

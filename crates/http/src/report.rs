@@ -100,7 +100,7 @@ impl Fields {
         let required = |field: &mut Option<String>, name| {
             field.take().filter(|it| !it.is_empty()).ok_or_else(|| Refusal::missing(name))
         };
-        let condition = match path.strip_prefix("/wait").unwrap_or(path) {
+        let condition = match path.trim_prefix("/wait") {
             // GET /report [since] [without] [details]: Returns the report in the field `text`. `without` lists nodes not to wait for, such as `2,3`. `details=true` adds the fields of `ottla report --json`.
             "/report" if path == "/report" => return Ok(Route::Report),
             // GET /wait/mark [topic] [timeout_ms]: Returns a topic's current end as `mark`. Without `topic`, returns `marks` for all topics that have ever had records.

@@ -96,7 +96,7 @@ impl Output {
 /// A line in which no text of a client can begin another line or control a terminal. The escapes are
 /// JSON's, so they fit both formats.
 pub(super) fn escaped(line: &[u8]) -> Cow<'_, [u8]> {
-    let text = line.strip_suffix(b"\n").unwrap_or(line);
+    let text = line.trim_suffix(b"\n");
     if text.iter().all(|byte| (b' '..=b'~').contains(byte)) {
         return line.into();
     }

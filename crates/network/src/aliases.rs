@@ -196,7 +196,7 @@ mod tests {
     /// Empty without an alias.
     fn host(aliases: &mut Aliases, peer: &str, local: &str) -> String {
         let alias = aliases.choose(peer.parse().unwrap(), local.parse().unwrap());
-        alias.map(|alias| alias.name.replace("A@", "")).unwrap_or_default()
+        alias.map_or_default(|alias| alias.name.replace("A@", ""))
     }
 
     #[test]

@@ -217,7 +217,7 @@ impl Credentials for Authenticator {
     }
 
     fn jwks(&self) -> Arc<Jwks> {
-        self.keys.as_ref().map(|keys| keys.current()).unwrap_or_default()
+        self.keys.as_ref().map_or_default(|keys| keys.current())
     }
 
     fn key_is_missing(&self) {

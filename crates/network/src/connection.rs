@@ -14,7 +14,6 @@
 //!
 //! An idle connection needs the memory of its largest state, so the futures of large ones are boxed.
 
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
@@ -176,7 +175,7 @@ impl Connection {
         self.stopping.has_changed() != Ok(false)
     }
 
-    async fn serve(&mut self) -> Result<Infallible, End> {
+    async fn serve(&mut self) -> Result<!, End> {
         if self.login.is_some() {
             Box::pin(self.log_in(None)).await?;
         }

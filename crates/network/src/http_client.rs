@@ -103,6 +103,8 @@ pub async fn read_response(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
 
@@ -127,8 +129,8 @@ mod tests {
         let (status, body) = get("HTTP/1.1 302 Found\r\nlocation: /a\r\n\r\n1234").await.unwrap();
         assert_eq!((status, &*body), (StatusCode::FOUND, &b"1234"[..]));
         let long = get("HTTP/1.1 200 OK\r\n\r\n12345").await;
-        assert!(matches!(long, Err(HttpError::TooLong(StatusCode::OK, start)) if start == "1234"));
+        assert_matches!(long, Err(HttpError::TooLong(StatusCode::OK, start)) if start == "1234");
         let cut = get("HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\n12").await;
-        assert!(matches!(cut, Err(HttpError::Lost(_))), "{cut:?}");
+        assert_matches!(cut, Err(HttpError::Lost(_)), "{cut:?}");
     }
 }

@@ -3,7 +3,6 @@
 //! Requests between nodes time out sooner than an issuer may take, so a connection never asks for a
 //! token itself. It waits only if there is no valid one.
 
-use std::convert::Infallible;
 use std::io;
 use std::ops::RangeInclusive;
 use std::pin::pin;
@@ -81,7 +80,7 @@ fn start(login: ClientLogin) -> io::Result<watch::Receiver<Status>> {
     Ok(receiver)
 }
 
-async fn keep_fresh(login: &ClientLogin, status: &watch::Sender<Status>) -> Infallible {
+async fn keep_fresh(login: &ClientLogin, status: &watch::Sender<Status>) -> ! {
     let mut failure = None;
     loop {
         let Some(request) = login.token_request(wall_now().0) else {

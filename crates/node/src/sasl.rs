@@ -65,7 +65,7 @@ pub fn client_login(
     listener: &str,
     key: &str,
 ) -> Result<ClientLogin, SettingsError> {
-    let name = config.lookup(key).map(|(_, value)| value.to_config_text()).unwrap_or_default();
+    let name = config.lookup(key).map_or_default(|(_, value)| value.to_config_text());
     let mechanism = Mechanism::from_setting(key, &name)?.name();
     let node = config.node();
     let mut bound = node.listeners.iter().chain(&node.controller_listeners);

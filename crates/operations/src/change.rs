@@ -110,7 +110,7 @@ impl fmt::Display for Change {
             }
             Self::Config { resource, key, old, new } => {
                 let old = old.as_deref().filter(|it| !it.is_empty());
-                let old = old.map(|it| format!(" from {it}")).unwrap_or_default();
+                let old = old.map_or_default(|it| format!(" from {it}"));
                 let new = match new {
                     NewValue::Plain(value) if value.is_empty() => "an empty value",
                     NewValue::Plain(value) => value,

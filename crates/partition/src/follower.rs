@@ -5,6 +5,8 @@
 //! and asks again (KIP-595). Otherwise the answer has the next batches, which are stored as they
 //! are, and the offsets that the follower adopts: high watermark and log start.
 
+use std::debug_assert_matches;
+
 use bytes::Bytes;
 use ottla_records::batch::batches;
 use ottla_storage::log::{AppendError, LogError};
@@ -327,7 +329,7 @@ impl PartitionState {
     /// A new leader can know an older high watermark than this replica, which then keeps its own:
     /// what was committed once remains so.
     fn adopt(&mut self, fetched: &Fetched, stable: Offset) -> Result<(), PartitionError> {
-        debug_assert!(matches!(self.role, Role::Follower), "a leader computes its high watermark");
+        debug_assert_matches!(self.role, Role::Follower, "a leader computes its high watermark");
         let before = self.high_watermark;
         let high = fetched.high_watermark.min(self.log.log_end_offset());
         self.has_caught_up |= high == fetched.high_watermark;

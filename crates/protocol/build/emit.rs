@@ -110,7 +110,7 @@ fn emit_message(out: &mut String, message: &Message) {
         "/// {} ({}{}), versions {low} to {high}.\npub mod {} {{\nuse crate::codec::*;\n",
         message.name,
         message.kind,
-        message.key.map(|key| format!(" {key}")).unwrap_or_default(),
+        message.key.map_or_default(|key| format!(" {key}")),
         snake(&message.name)
     );
     emit_struct(out, &message.name, &message.fields, scope);
@@ -232,7 +232,7 @@ fn emit_tagged_read(out: &mut String, fields: &[Field], scope: Scope) {
     for field in fields {
         let Some(tag) = field.tag else { continue };
         let guard = condition(field.versions, scope.versions.and(scope.flexible));
-        let guard = guard.map(|condition| format!("if {condition}")).unwrap_or_default();
+        let guard = guard.map_or_default(|condition| format!("if {condition}"));
         let read = if is_nullable_struct(field) {
             "read_tagged_struct(r, version)?"
         } else {
@@ -254,7 +254,7 @@ fn emit_tagged_write(out: &mut String, fields: &[Field], scope: Scope) {
     for field in &tagged {
         let name = ident(&field.name);
         let guard = condition(field.versions, scope.versions.and(scope.flexible));
-        let guard = guard.map(|condition| format!("({condition}) && ")).unwrap_or_default();
+        let guard = guard.map_or_default(|condition| format!("({condition}) && "));
         let write = if is_nullable_struct(field) {
             format!("write_tagged_struct(&self.{name}, w, version)")
         } else {

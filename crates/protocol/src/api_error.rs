@@ -7,7 +7,7 @@ const MAX_MESSAGE_BYTES: usize = i16::MAX as usize;
 
 /// Why a request, or one item of it, failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{code}{}", .message.as_ref().map(|text| format!(": {text}")).unwrap_or_default())]
+#[error("{code}{}", .message.as_ref().map_or_default(|text| format!(": {text}")))]
 pub struct ApiError {
     /// Kafka's error code.
     pub code: ErrorCode,

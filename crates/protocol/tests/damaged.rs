@@ -2,6 +2,7 @@
 //! and with memory in proportion to their size.
 
 use std::alloc::{GlobalAlloc, Layout, System};
+use std::assert_matches;
 use std::cell::Cell;
 
 use bytes::Bytes;
@@ -128,7 +129,7 @@ fn many_small_elements_are_refused_before_they_fill_the_memory() {
     frame.resize(5 + 2 * elements as usize, 1);
     let (largest, found) =
         largest_piece(|| MetadataRequest::decode(&mut Reader::new(Bytes::from(frame)), 9));
-    assert!(matches!(found, Err(DecodeError::TooMuchMemory { .. })), "{found:?}");
+    assert_matches!(found, Err(DecodeError::TooMuchMemory { .. }), "{found:?}");
     assert!(largest < MOST_FOR_SMALL);
 }
 

@@ -505,6 +505,8 @@ fn put(into: &mut [u8], at: usize, bytes: &[u8]) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
 
@@ -566,7 +568,7 @@ mod tests {
         let header = batch.header();
         assert_eq!((header.magic, header.last_offset()), (1, Offset(7)));
         assert_eq!((header.max_timestamp, header.total_len), (Timestamp(5), message.len()));
-        assert!(matches!(batch.records(), Err(RecordError::OldFormat)));
+        assert_matches!(batch.records(), Err(RecordError::OldFormat));
         let mut damaged = message.clone();
         *damaged.last_mut().unwrap() ^= 1;
         assert!(BatchView::parse(&damaged).unwrap().check_crc().is_err());
@@ -598,7 +600,7 @@ mod tests {
         }
         let flipped = with(70, &[0]);
         let crc = BatchView::parse(&flipped).unwrap().check_crc();
-        assert!(matches!(crc, Err(BatchError::BadCrc { stored: 0x736d_297b, .. })));
+        assert_matches!(crc, Err(BatchError::BadCrc { stored: 0x736d_297b, .. }));
     }
 
     #[test]
@@ -635,7 +637,7 @@ mod tests {
             assert_eq!(walk.next().unwrap().unwrap().header().last_offset(), end);
         }
         assert_eq!(walk.position(), whole.len() / 3 * 2);
-        assert!(matches!(walk.next(), Some(Err(BatchError::Truncated { .. }))));
+        assert_matches!(walk.next(), Some(Err(BatchError::Truncated { .. })));
         assert!(walk.next().is_none());
         assert_eq!(batches(&whole).filter(Result::is_ok).count(), 3);
     }

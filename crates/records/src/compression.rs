@@ -182,6 +182,8 @@ fn gzip(level: Option<i32>, data: &[u8]) -> io::Result<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
 
@@ -217,8 +219,7 @@ mod tests {
         for codec in Codec::ALL {
             let packed = compress(Compression::of(codec), &zeros).unwrap();
             let error = decompress(codec, &packed, zeros.len() - 1).unwrap_err();
-            assert!(
-                matches!(error, CompressionError::TooLarge { limit } if limit == zeros.len() - 1),
+            assert_matches!(error, CompressionError::TooLarge { limit } if limit == zeros.len() - 1,
                 "{codec:?}: {error}"
             );
         }
@@ -231,7 +232,7 @@ mod tests {
                 let packed = compress(Compression::of(codec), &data).unwrap();
                 let cut = &packed[..packed.len() / 2];
                 let error = decompress(codec, cut, usize::MAX).unwrap_err();
-                assert!(matches!(error, CompressionError::Corrupt { .. }), "{codec:?}: {error}");
+                assert_matches!(error, CompressionError::Corrupt { .. }, "{codec:?}: {error}");
             }
         }
     }

@@ -227,6 +227,7 @@ impl Read for Decoder<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::io::Write as _;
 
     use super::super::compression::{Compression, compress, decompress};
@@ -259,7 +260,7 @@ mod tests {
                 let mut damaged = packed.clone();
                 damaged[at] ^= 0x41;
                 let error = decompress(Codec::Gzip, &damaged, usize::MAX).unwrap_err();
-                assert!(matches!(error, CompressionError::Corrupt { .. }), "{len} {at} {error}");
+                assert_matches!(error, CompressionError::Corrupt { .. }, "{len} {at} {error}");
             }
         }
     }
@@ -271,7 +272,7 @@ mod tests {
             let packed = zstd::stream::encode_all(&plain[..], 1).unwrap();
             assert!(decompress(Codec::Zstd, &packed, len).unwrap() == plain, "{len}");
             let error = decompress(Codec::Zstd, &packed, len - 1).unwrap_err();
-            assert!(matches!(error, CompressionError::TooLarge { .. }), "{len} {error}");
+            assert_matches!(error, CompressionError::TooLarge { .. }, "{len} {error}");
         }
     }
 

@@ -491,7 +491,7 @@ fn write_varlong(into: &mut Vec<u8>, value: i64) {
 }
 
 fn varlong_len(value: i64) -> usize {
-    let bits = 64 - zigzag(value).leading_zeros();
+    let bits = zigzag(value).bit_width();
     usize::try_from(bits.div_ceil(7)).unwrap_or(1).max(1)
 }
 

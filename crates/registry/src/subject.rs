@@ -46,7 +46,7 @@ pub fn qualify(context: &str, subject: &str) -> String {
 /// A context in a path: `eu`, `.eu` or `:.eu:`.
 pub fn parse_context(text: &str) -> String {
     let name = text.trim_matches(':');
-    format!(".{}", name.strip_prefix('.').unwrap_or(name))
+    format!(".{}", name.trim_prefix('.'))
 }
 
 /// True if settings can be stored under this name.

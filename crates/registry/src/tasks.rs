@@ -209,7 +209,7 @@ impl Results {
             }
             Task::Compare(comparison, earlier) => {
                 let known = self.compared.take().filter(|(done, _)| *done == comparison);
-                let mut verdicts = known.map(|(_, verdicts)| verdicts).unwrap_or_default();
+                let mut verdicts = known.map_or_default(|(_, verdicts)| verdicts);
                 comparison.run(&earlier, is_late, &mut verdicts);
                 self.compared = Some((comparison, verdicts));
             }

@@ -90,7 +90,7 @@ fn components(list: &str) -> Result<SortedMap<&str, &str>, &'static str> {
             return Err("Unknown SCRAM configurations: there are name, password, saltedpassword, \
                         salt and iterations");
         }
-        let unquoted = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+        let unquoted = value.strip_circumfix('"', '"');
         parts.insert(key, unquoted.unwrap_or(value));
     }
     Ok(parts)

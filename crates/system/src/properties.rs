@@ -50,7 +50,7 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
         let (line, mut logical) = open.take().unwrap_or((index + 1, String::new()));
         let slashes = content.bytes().rev().take_while(|byte| *byte == b'\\').count();
         if slashes % 2 == 1 {
-            logical.push_str(content.strip_suffix('\\').unwrap_or(content));
+            logical.push_str(content.trim_suffix('\\'));
             open = Some((line, logical));
         } else {
             logical.push_str(content);
@@ -65,7 +65,7 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
 /// byte-order mark, which is removed.
 pub fn natural_lines(text: &str) -> Vec<&str> {
     text.split('\n')
-        .flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'))
+        .flat_map(|line| line.trim_suffix('\r').split('\r'))
         .map(|line| line.trim_start_matches(BYTE_ORDER_MARK))
         .collect()
 }
@@ -86,7 +86,7 @@ fn split(logical: &str) -> (&str, &str) {
     let (key, rest) = logical.split_at(end.unwrap_or(logical.len()));
     let blanks = [' ', '\t', '\u{c}'];
     let rest = rest.trim_start_matches(blanks);
-    let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(blanks);
+    let value = rest.trim_prefix(['=', ':']).trim_start_matches(blanks);
     (key, value)
 }
 
@@ -219,6 +219,8 @@ fn escape(plain: &str, is_key: bool, into: &mut String) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
@@ -276,7 +278,7 @@ mod tests {
             r"ottla.remote.storage.url=file:///c:\tiers",
         ] {
             let warnings = path_warnings(&format!("# C:\\kafka\r\n{entry}\r\npassword=hidden"));
-            assert!(matches!(&*warnings, [(2, text)] if !text.contains("hidden")), "{entry}");
+            assert_matches!(&*warnings, [(2, text)] if !text.contains("hidden"), "{entry}");
         }
         for entry in [
             r"log.dirs=C:\\kafka\\,D:/kafka,\\\\server\\share",

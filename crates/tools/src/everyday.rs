@@ -76,7 +76,7 @@ fn is_verb(command: &Entry, word: &OsString) -> bool {
 }
 
 fn as_kafka(command: &Entry, arguments: &[OsString]) -> spelling::Rewritten {
-    let options = kafka_tool(command.name).map(Entry::options).unwrap_or_default();
+    let options = kafka_tool(command.name).map_or_default(Entry::options);
     spelling::of_options(&options, arguments.to_vec())
 }
 

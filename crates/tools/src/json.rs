@@ -69,7 +69,7 @@ pub fn repeated<T: Ord + Clone>(all: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut all: Vec<T> = all.into_iter().collect();
     all.order();
     let mut repeated: Vec<T> =
-        all.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0].clone()).collect();
+        all.array_windows().filter(|[one, next]| one == next).map(|[one, _]| one.clone()).collect();
     repeated.dedup();
     repeated
 }

@@ -72,8 +72,7 @@ fn short_option<'c, 't>(command: &'c Command, text: &'t str) -> Found<'c, 't> {
         return Some((arg, None));
     }
     let is_value = rest.starts_with(|c: char| c.is_ascii_digit()) || rest.contains([':', '=']);
-    (is_value && arg.get_action().takes_values())
-        .then(|| (arg, Some(rest.strip_prefix('=').unwrap_or(rest))))
+    (is_value && arg.get_action().takes_values()).then(|| (arg, Some(rest.trim_prefix('='))))
 }
 
 /// Finds the option that an argument names in any of the ways that Kafka's tools accept.

@@ -308,7 +308,7 @@ fn run_options(
             (false, id) => arg.overrides_with(id),
         });
     let mut command = command.disable_help_flag(true).args(help_and_version());
-    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    let about = command.get_about().map_or_default(ToString::to_string);
     let help = command.render_help().to_string();
     let help = help.find("Usage:").and_then(|start| help.get(start..)).unwrap_or_default();
     let refused =

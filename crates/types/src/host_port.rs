@@ -10,8 +10,8 @@ impl<'a> HostPort<'a> {
     /// Parses `host:port`, `[v6]:port` or `v6:port`. The host can be empty, and loses its brackets.
     pub fn parse(address: &'a str) -> Option<Self> {
         let (host, port) = address.rsplit_once(':')?;
-        let host = host.strip_prefix('[').unwrap_or(host);
-        let host = host.strip_suffix(']').unwrap_or(host);
+        let host = host.trim_prefix('[');
+        let host = host.trim_suffix(']');
         let is_host = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
         if !host.chars().all(is_host) || !port.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;

@@ -241,7 +241,7 @@ impl<'a> Meeting<'a> {
     ) -> Result<(), Obstacle> {
         let own = format!("{REFUSALS}/{id}");
         if !self.is_fresh {
-            let logs = self.old.filter(|_| is_known).map(OldData::used_logs).unwrap_or_default();
+            let logs = self.old.filter(|_| is_known).map_or_default(OldData::used_logs);
             let tree = session.read_trees(&[metadata::TOPICS, metadata::DELETED_TOPICS]).await?;
             if let Err(reason) = metadata::check_all_known(&tree, &logs) {
                 session.create(&own, &[], Mode::Persistent).await?;

@@ -32,7 +32,7 @@ pub fn broker_id(config: &Config) -> Option<i32> {
 pub fn address(config: &Config) -> Address {
     let node = config.node();
     let own = node.advertised_listeners.iter().find(|it| it.listener == node.inter_broker_listener);
-    own.map(|it| (it.host.clone().unwrap_or_default(), it.port)).unwrap_or_default()
+    own.map_or_default(|it| (it.host.clone().unwrap_or_default(), it.port))
 }
 
 /// A setting with which a single broker does not work.

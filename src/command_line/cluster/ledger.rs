@@ -255,7 +255,7 @@ impl Ledger {
         for node in processes.running() {
             self.remove_copy(processes, caller, node, found).await?;
         }
-        Ok(self.rules.remove(&found).map(|mut it| it.explained_status(found)).unwrap_or_default())
+        Ok(self.rules.remove(&found).map_or_default(|mut it| it.explained_status(found)))
     }
 
     /// Removes all rules, also those that were added at a node itself.

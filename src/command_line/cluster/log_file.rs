@@ -55,7 +55,7 @@ impl LogFile {
         };
         let newer = read(&self.0, TAIL_BYTES).unwrap_or_default();
         let older = read(&self.previous(), TAIL_BYTES - newer.len() as u64).unwrap_or_default();
-        String::from_utf8_lossy(&[older, newer].concat()).into_owned()
+        String::from_utf8_lossy_owned([older, newer].concat())
     }
 
     /// The path, and the last error, or else the last line.

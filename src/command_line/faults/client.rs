@@ -175,7 +175,7 @@ impl Client {
             tls: self.tls.as_deref(),
             max_body_bytes: MAX_RESPONSE_BYTES,
         };
-        let body = body.map(|it| it.to_string()).unwrap_or_default();
+        let body = body.map_or_default(|it| it.to_string());
         let unreachable = |cause| Err(CallError::Unreachable(address.clone(), cause));
         let (status, body) = match within(self.timeout, client.send(head, body.into())).await {
             Some(Ok(response)) => response,

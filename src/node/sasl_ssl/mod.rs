@@ -91,7 +91,7 @@ pub fn prepare_keys(config: &Config) -> Result<Option<GeneratedStore>, StartErro
     }
     let now = Duration::from_millis(wall_now().0.unsigned_abs());
     let path = added_listeners::key_store(config);
-    match fs::read(&path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()) {
+    match fs::read(&path).map(String::from_utf8_lossy_owned) {
         Ok(text) => match GeneratedStore::reuse(text, &hosts, now) {
             Ok(store) => return Ok(Some(store)),
             Err(reason) => warn!(

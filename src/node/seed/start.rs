@@ -198,7 +198,7 @@ fn report_on_data(
     };
     let kept = format!(
         "{}The broker keeps its current data. {}",
-        obstacle.map(|it| format!("The additions have failed: {it}. ")).unwrap_or_default(),
+        obstacle.map_or_default(|it| format!("The additions have failed: {it}. ")),
         String::from_iter(advice.iter().flat_map(|it| [it.as_str(), ". "]))
     );
     let warning = match start_action(image, local) {

@@ -178,7 +178,7 @@ impl TestCluster {
 
     fn reporter(&self) -> Arc<Report> {
         let running = self.nodes.iter().find_map(|node| node.thread.as_ref());
-        running.map(|thread| Arc::clone(&thread.report)).unwrap_or_default()
+        running.map_or_default(|thread| Arc::clone(&thread.report))
     }
 
     /// Stops a node cleanly. It keeps its data and its ports.

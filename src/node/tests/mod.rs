@@ -11,6 +11,7 @@ pub mod tls;
 mod topics_at_start;
 mod unsupported;
 
+use std::assert_matches;
 use std::path::Path;
 
 use ottla_metadata::cluster::{ClusterImage, ConfigResource};
@@ -119,7 +120,7 @@ async fn a_second_broker_on_the_same_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let first = Broker::start(config(dir.path())).await.unwrap();
     let refused = Broker::start(config(dir.path())).await.unwrap_err();
-    assert!(matches!(refused, StartError::Storage(_)), "{refused}");
+    assert_matches!(refused, StartError::Storage(_), "{refused}");
     assert!(refused.to_string().contains(".lock"), "{refused}");
     let mut client = client(&first);
     assert!(topics(&mut client).is_empty());

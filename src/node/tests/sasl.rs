@@ -1,5 +1,6 @@
 //! Logins at whole nodes, over sockets.
 
+use std::assert_matches;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::mpsc;
@@ -290,7 +291,7 @@ async fn strimzis_timeouts_end_the_wait_for_keys() {
     let overrides = all.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     let config = Config::load(Sources { file: None, env, overrides }).unwrap();
     let warnings = Vec::from_iter(config.warnings().iter().filter(|it| it.contains("OAUTH_")));
-    assert!(matches!(warnings[..], [only] if only.contains("AUDIENSE")), "{warnings:?}");
+    assert_matches!(warnings[..], [only] if only.contains("AUDIENSE"), "{warnings:?}");
     let error = Broker::start(config).await.err().unwrap().to_string();
     assert!(error.contains("within 2s"), "{error}");
 }

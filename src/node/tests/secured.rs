@@ -1,5 +1,7 @@
 //! Nodes and tools as clients of secured listeners.
 
+use std::assert_matches;
+
 use ottla_system::testing::attempts;
 use ottla_system::testing::certificates::Authority;
 
@@ -61,6 +63,6 @@ fn only_a_node_that_is_alone_starts_without_credentials_of_its_own() {
     let mut cluster = SecuredCluster::new();
     cluster.add(&without).unwrap();
     let error = cluster.add(&without).unwrap_err();
-    assert!(matches!(error, StartError::Bind(_)), "{error}");
+    assert_matches!(error, StartError::Bind(_), "{error}");
     assert!(error.to_string().contains("listener CLIENT of other nodes"), "{error}");
 }

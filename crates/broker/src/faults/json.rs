@@ -204,6 +204,8 @@ pub fn request(request: &RecentRequest) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use ottla_system::testing::fuzz::fuzz;
 
     use super::*;
@@ -262,7 +264,7 @@ mod tests {
         assert!(corpus.iter().all(|body| add(body.as_bytes()).is_ok()));
         fuzz(5000, &corpus.map(Vec::from), |body| match add(body) {
             Ok(added) => assert_eq!(add(rule(&added).to_string().as_bytes()), Ok(added)),
-            Err(error) => assert!(matches!(error, FaultError::Invalid(_))),
+            Err(error) => assert_matches!(error, FaultError::Invalid(_)),
         });
     }
 }

@@ -35,7 +35,7 @@ pub fn api(name: &str) -> Option<Api> {
     }
     let name = folded(name);
     // librdkafka's log has `ProduceRequest` and `ApiVersionRequest`.
-    match name.strip_suffix("request").unwrap_or(&name) {
+    match name.trim_suffix("request") {
         "apiversion" => Some(Api::ApiVersions),
         name => Api::ALL.iter().copied().find(|api| folded(api.name()) == name),
     }
@@ -46,7 +46,7 @@ pub fn error(name: &str) -> Option<ErrorCode> {
         return ErrorCode::from_code(code);
     }
     let name = folded(name);
-    let name = name.strip_prefix("rdkafkaresperr").unwrap_or(&name);
+    let name = name.trim_prefix("rdkafkaresperr");
     let mut all = ErrorCode::ALL.iter().map(|it| (it.name(), *it)).chain(LIBRDKAFKA_ERRORS);
     all.find(|(known, _)| folded(known) == name).map(|(_, error)| error)
 }

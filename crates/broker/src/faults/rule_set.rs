@@ -192,6 +192,8 @@ impl Entry {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const PRODUCE: Candidate<'_> =
@@ -215,7 +217,7 @@ mod tests {
         rules.clear();
         assert_eq!(rules.add(lose()), Ok(4));
         (1..MAX_RULES).for_each(|_| assert!(rules.add(lose()).is_ok()));
-        assert!(matches!(rules.add(lose()), Err(FaultError::Conflict(_))));
+        assert_matches!(rules.add(lose()), Err(FaultError::Conflict(_)));
     }
 
     #[test]

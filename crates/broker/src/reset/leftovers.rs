@@ -127,7 +127,7 @@ async fn delete_share_state(
     let outcomes = parts.share_state.execute_all(change.operations.clone()).await;
     let changed = ShareStateChanged { group: group.clone(), changed: change.completed(&outcomes) };
     parts.groups.submit(&image, &group, changed).await?.map_err(|error| error.code)?;
-    if outcomes.iter().all(Result::is_ok) { Ok(()) } else { Err(StepError::Retry) }
+    outcomes.iter().all(Result::is_ok).ok_or(StepError::Retry)
 }
 
 /// Accepts the errors which mean that a client has deleted or joined the group in the meantime.

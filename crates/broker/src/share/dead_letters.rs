@@ -4,7 +4,6 @@
 //! Kafka, records are archived without a dead letter if the topic stays unusable, because they would
 //! hold up their partition.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,7 +40,7 @@ enum Failure {
     Permanent(String),
 }
 
-pub(super) async fn run(parts: &BrokerParts, partition: &LedPartition) -> Infallible {
+pub(super) async fn run(parts: &BrokerParts, partition: &LedPartition) -> ! {
     loop {
         partition.wake_dead_letters.notified().await;
         let letters = partition.change(SharePartition::dead_letters).unwrap_or_default();

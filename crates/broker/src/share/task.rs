@@ -1,6 +1,5 @@
 //! The task of a share partition: loads it, stores its changes, and expires its locks.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use ottla_groups::share::partition::SharePartition;
@@ -29,8 +28,8 @@ pub(super) async fn run(parts: Arc<BrokerParts>, partition: Arc<LedPartition>) {
         Ok(()) => tokio::select! {
             biased;
             error = write(&parts, &partition) => error,
-            never = expire_locks(&parts, &partition) => match never {},
-            never = dead_letters::run(&parts, &partition) => match never {},
+            never = expire_locks(&parts, &partition) => never,
+            never = dead_letters::run(&parts, &partition) => never,
         },
         Err(error) => error,
     };
@@ -218,7 +217,7 @@ async fn verify(
         let is_valid = parts.share_state.stores_nothing
             || partition.change(|state| state.follow_stored(&stored)) == Some(true);
         let replaced = || StateError::new(ErrorCode::FencedStateEpoch, "It was initialized again.");
-        is_valid.then_some(()).ok_or_else(replaced)
+        is_valid.ok_or_else(replaced)
     });
     partition.end_verification(result.is_ok(), parts.clock.monotonic());
     result
@@ -258,7 +257,7 @@ fn for_client(error: ErrorCode) -> ErrorCode {
     }
 }
 
-async fn expire_locks(parts: &BrokerParts, partition: &LedPartition) -> Infallible {
+async fn expire_locks(parts: &BrokerParts, partition: &LedPartition) -> ! {
     loop {
         let changed = partition.wake_timer.notified();
         let Some(deadline) = partition.set_timer() else {

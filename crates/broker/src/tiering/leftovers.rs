@@ -5,7 +5,6 @@
 //! has, the segments are set aside. A note in the first log directory shows them to
 //! `ottla storage set-aside`, and takes the order of the operator back to the broker.
 
-use std::convert::Infallible;
 use std::io;
 use std::slice::from_ref;
 use std::sync::Arc;
@@ -87,7 +86,7 @@ impl Standing {
 
 impl Tiering {
     /// Starts workers for the deletions that are due, and sets other leftovers aside.
-    pub(super) async fn find_leftovers(self: &Arc<Self>, parts: &Arc<BrokerParts>) -> Infallible {
+    pub(super) async fn find_leftovers(self: &Arc<Self>, parts: &Arc<BrokerParts>) -> ! {
         let (mut tasks, mut pause) = (JoinSet::new(), Duration::ZERO);
         loop {
             sleep(pause.max(MIN_SWEEP_INTERVAL)).await;

@@ -21,7 +21,6 @@ mod restore;
 mod shared_call;
 mod worker;
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -208,7 +207,7 @@ impl Tiering {
     }
 
     /// Does all work, until it is dropped.
-    pub async fn run(self: &Arc<Self>, parts: &Arc<BrokerParts>) -> Infallible {
+    pub async fn run(self: &Arc<Self>, parts: &Arc<BrokerParts>) -> ! {
         tokio::select! {
             biased;
             never = self.downloader.run() => never,
@@ -218,7 +217,7 @@ impl Tiering {
     }
 
     /// Starts a worker for each tiered replica.
-    async fn follow_replicas(self: &Arc<Self>, parts: &Arc<BrokerParts>) -> Infallible {
+    async fn follow_replicas(self: &Arc<Self>, parts: &Arc<BrokerParts>) -> ! {
         let (mut tasks, mut images) = (JoinSet::new(), parts.image.subscribe());
         loop {
             let image = Arc::clone(&images.borrow_and_update());

@@ -326,7 +326,7 @@ impl Member {
                 self.group_heartbeat(if is_static { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH })
             }
             State::Reconciling => {
-                self.take_over(self.target.as_ref().map(Target::named).unwrap_or_default());
+                self.take_over(self.target.as_ref().map_or_default(Target::named));
                 Request::Offsets(self.offsets_request())
             }
             State::Joining => {

@@ -305,7 +305,7 @@ impl Consumer {
 
     /// Takes the changes of its partitions in the group. The next poll drops them.
     pub fn events(&mut self) -> Vec<Event> {
-        self.member.as_mut().map(|member| std::mem::take(&mut member.events)).unwrap_or_default()
+        self.member.as_mut().map_or_default(|member| std::mem::take(&mut member.events))
     }
 
     /// Returns records, for which it waits at most that long; it may return earlier without any.
@@ -510,7 +510,7 @@ impl Consumer {
         if metadata.version == 0 {
             let waited = self.session.now().saturating_sub(self.created);
             let has_time = waited < client.settings.api_timeout;
-            return if has_time { Ok(()) } else { Err(ClientError::NoBroker) };
+            return has_time.ok_or(ClientError::NoBroker);
         }
         if std::mem::replace(&mut self.metadata_version, metadata.version) == metadata.version {
             return Ok(());

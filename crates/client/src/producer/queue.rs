@@ -262,7 +262,7 @@ impl<T> Queue<T> {
         let (count, size) = (batch.tags.len(), batch.size());
         let took = now.saturating_sub(batch.last_sent);
         self.in_flight -= 1;
-        let invalid = response.as_ref().map(|it| invalid_records(it)).unwrap_or_default();
+        let invalid = response.as_ref().map_or_default(|it| invalid_records(it));
         let error = match response.and_then(offset) {
             Ok(offset) => {
                 (self.last_success, self.last_error) = (now, None);

@@ -130,7 +130,7 @@ impl Member {
             }
             _ => {
                 self.is_known = false;
-                return if self.is_leaving { Ok(()) } else { Err(error) };
+                return self.is_leaving.ok_or(error);
             }
         }
         Ok(())

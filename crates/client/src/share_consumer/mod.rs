@@ -249,7 +249,7 @@ impl ShareConsumer {
         if metadata.version == 0 {
             let waited = self.session.now().saturating_sub(self.created);
             let has_time = waited < self.client().settings.api_timeout;
-            return if has_time { Ok(()) } else { Err(ClientError::NoBroker) };
+            return has_time.ok_or(ClientError::NoBroker);
         }
         if std::mem::replace(&mut self.metadata_version, metadata.version) == metadata.version {
             return Ok(());

@@ -289,7 +289,7 @@ fn add_login_modules(
     // The same name can be in both; then the node's password counts, as in Bitnami's image.
     let others = clients.iter().filter(|(name, _)| own.is_none_or(|own| own.0 != *name));
     let users: String = others.chain(own).map(user).collect();
-    let login = own.map(login).unwrap_or_default();
+    let login = own.map_or_default(login);
     for name in image.config.listener(listener).text(MECHANISMS).unwrap_or_default().split(',') {
         let entry = match Mechanism::from_name(name.trim()) {
             Some(Mechanism::Plain) => format!("plain.PlainLoginModule required{login}{users};"),

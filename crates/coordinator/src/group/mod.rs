@@ -20,7 +20,6 @@ pub mod streams;
 mod tests;
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -391,7 +390,7 @@ impl Machine for GroupMachine {
     type Record = GroupRecord;
     type Answer = Answer;
     type Effect = Effect;
-    type Error = Infallible;
+    type Error = !;
 
     const SKIPS_UNWRITABLE: bool = true;
 
@@ -419,7 +418,7 @@ impl Machine for GroupMachine {
         out
     }
 
-    fn replay(&mut self, offset: Offset, record: &GroupRecord) -> Result<(), Infallible> {
+    fn replay(&mut self, offset: Offset, record: &GroupRecord) -> Result<(), !> {
         let uncommitted = record.group().filter(|_| !self.listings.is_committed(offset));
         let Some(group) = uncommitted else {
             self.apply(offset, record);

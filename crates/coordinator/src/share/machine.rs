@@ -1,6 +1,5 @@
 //! One shard of the share coordinator, and the timers of its maintenance. `[P]`
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use ottla_config::{Config, keys};
@@ -92,7 +91,7 @@ impl Machine for ShareMachine {
     type Record = StateRecord;
     type Answer = Answer;
     type Effect = Prune;
-    type Error = Infallible;
+    type Error = !;
 
     const SKIPS_UNWRITABLE: bool = true;
 
@@ -114,7 +113,7 @@ impl Machine for ShareMachine {
         Decision { atomic: records.len() == 1, ..Decision::atomic(records, ticket, answer) }
     }
 
-    fn replay(&mut self, offset: Offset, record: &StateRecord) -> Result<(), Infallible> {
+    fn replay(&mut self, offset: Offset, record: &StateRecord) -> Result<(), !> {
         self.store.replay(offset, record);
         Ok(())
     }

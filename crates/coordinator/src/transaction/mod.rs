@@ -12,7 +12,6 @@ pub mod state;
 #[cfg(test)]
 mod tests;
 
-use std::convert::Infallible;
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
@@ -411,7 +410,7 @@ impl Machine for TransactionMachine {
     type Record = TransactionRecord;
     type Answer = Answer;
     type Effect = Markers;
-    type Error = Infallible;
+    type Error = !;
 
     const SKIPS_UNWRITABLE: bool = true;
 
@@ -444,7 +443,7 @@ impl Machine for TransactionMachine {
         }
     }
 
-    fn replay(&mut self, offset: Offset, record: &TransactionRecord) -> Result<(), Infallible> {
+    fn replay(&mut self, offset: Offset, record: &TransactionRecord) -> Result<(), !> {
         let TransactionRecord::Transaction { transactional_id: id, value, .. } = record else {
             return Ok(());
         };

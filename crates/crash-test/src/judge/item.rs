@@ -174,7 +174,7 @@ pub fn name_of(path: &str) -> String {
     if let Some(rest) = pieces.strip_prefix("value#") {
         pieces = format!("column{}", rest.trim_start_matches('0'));
     }
-    pieces.strip_prefix("value.").unwrap_or(&pieces).to_owned()
+    pieces.trim_prefix("value.").to_owned()
 }
 
 fn structure(text: &str) -> Option<Value> {

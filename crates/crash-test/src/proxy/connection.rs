@@ -122,12 +122,7 @@ impl Connection {
         self.close();
     }
 
-    fn relay(
-        &self,
-        mut from: &TcpStream,
-        is_client: bool,
-        state: &Mutex<State>,
-    ) -> Result<std::convert::Infallible, End> {
+    fn relay(&self, mut from: &TcpStream, is_client: bool, state: &Mutex<State>) -> Result<!, End> {
         let (mut buffer, mut piece) = (Vec::new(), vec![0; READ_BYTES]);
         loop {
             let length = from.read(&mut piece)?;

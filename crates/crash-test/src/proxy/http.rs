@@ -228,7 +228,7 @@ mod tests {
             for (message, (text, name, result)) in messages.into_iter().zip(sent) {
                 let call = message.call.unwrap();
                 assert_eq!((message.length, &*message.statement.unwrap().name), (text.len(), name));
-                assert_eq!(call.item.map(|it| it.to_string()).unwrap_or_default(), result);
+                assert_eq!(call.item.map_or_default(|it| it.to_string()), result);
                 assert_eq!(call.idempotency_key.is_some(), text.contains("idempotency-key"));
             }
         });

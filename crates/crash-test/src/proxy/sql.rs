@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn a_statement_is_named_by_its_verb_and_its_table() {
         for (text, name) in NAMES {
-            assert_eq!(statement(text).map(|it| it.name).unwrap_or_default(), name, "{text}");
+            assert_eq!(statement(text).map_or_default(|it| it.name), name, "{text}");
         }
         assert_ne!(statement("UPDATE a SET b = 1"), statement("UPDATE a SET c = 1"));
         assert_eq!(

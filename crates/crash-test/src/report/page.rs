@@ -78,7 +78,7 @@ fn section(index: usize, finding: &Finding, arguments: &[String], page: &mut Str
     let lines = |items: &[(Source, Item)]| {
         let line = |(source, item): &(Source, Item)| {
             let item = item.hidden();
-            let key = item.key.as_ref().map(|it| format!("key \"{it}\", ")).unwrap_or_default();
+            let key = item.key.as_ref().map_or_default(|it| format!("key \"{it}\", "));
             format!("{source}: {key}{}", item.value.as_deref().unwrap_or("no value"))
         };
         Vec::from_iter(items.iter().map(line))

@@ -77,10 +77,8 @@ impl Run<'_> {
         let (evidence, fix) = self.explain(fault, &blow, outcome, &difference, expectation);
         let last_lines =
             if is_stuck || self.is_zombie_stuck { self.last_lines() } else { Vec::new() };
-        let detail = blow
-            .lasted
-            .map(|it| format!("errors for {:.1} s", it.as_secs_f64()))
-            .unwrap_or_default();
+        let detail =
+            blow.lasted.map_or_default(|it| format!("errors for {:.1} s", it.as_secs_f64()));
         let mut gaps = std::mem::take(&mut self.gaps);
         if difference.has_unclear_total {
             gaps.push(format!("a total that equals the latest id ({})", fault.id));

@@ -221,7 +221,7 @@ impl Run<'_> {
         let early = first_commit(&blow.before, &blow.during);
         let went_on =
             first_commit(&blow.before, &self.watch.commits).filter(|_| outcome == Outcome::Lost);
-        let went_on = went_on.map(|commit| format!(" {commit} all the same.")).unwrap_or_default();
+        let went_on = went_on.map_or_default(|commit| format!(" {commit} all the same."));
         match (blow.action, early) {
             (Action::Kill(Moment::DuringWrite), Some(commit)) => format!("{commit} while its writes to {topics} were not yet acknowledged."),
             (Action::Kill(Moment::DuringWrite), None) => format!("The service was killed while it waited for a write to {topics}, which the broker never stored."),

@@ -434,7 +434,7 @@ impl<'s> Run<'s> {
 
     fn why_not_reading(&self) -> String {
         let servers = &self.control.broker.servers;
-        let partition = self.unread_partition().map(ToString::to_string).unwrap_or_default();
+        let partition = self.unread_partition().map_or_default(ToString::to_string);
         let address = format!(
             "To put the broker's address into the environment variable that it reads, use --env NAME. If its address is fixed, use --port.{}",
             self.control.broker.advice_for_containers

@@ -216,7 +216,7 @@ impl Report {
         if query.flows {
             recorder.look_at_all_groups();
         }
-        let notices = query.group.as_ref().map(|it| recorder.look_at_group(it)).unwrap_or_default();
+        let notices = query.group.as_ref().map_or_default(|it| recorder.look_at_group(it));
         let is_visible = |topic: &str| may_describe(ResourceType::Topic, topic);
         let is_deleted = |key: &Key, time| recorder.is_deleted_since(key, time);
         let report = recorder.with_samples(|samples| query.apply(samples, is_visible, is_deleted));

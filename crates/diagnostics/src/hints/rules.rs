@@ -141,10 +141,7 @@ impl Past<'_> {
                 if other.is_for_host { "on the host" } else { "in a container" },
                 other.address,
                 other.listener,
-                other
-                    .protocol
-                    .map(|it| format!(", security.protocol={}", it.name()))
-                    .unwrap_or_default()
+                other.protocol.map_or_default(|it| format!(", security.protocol={}", it.name()))
             ),
             None => format!(
                 "cannot reach that address, give listener {listener} one in advertised.listeners \

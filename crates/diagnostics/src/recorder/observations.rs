@@ -17,7 +17,7 @@ use super::{Finding, Recorder};
 /// The time in which a consumer gets from its first question to its first fetch.
 pub const START_WINDOW: Duration = Duration::from_secs(30);
 /// Room for three of the default `max.poll.interval.ms`.
-pub const REBALANCE_WINDOW: Duration = Duration::from_secs(20 * 60);
+pub const REBALANCE_WINDOW: Duration = Duration::from_mins(20);
 /// So many partitions of a request are enough to explain a consumer.
 pub const EXPLAINED_PARTITIONS: usize = 100;
 /// Rules read at most so many observations of a subject, which limits their time.

@@ -46,7 +46,7 @@ impl Condition {
 
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let of_topic = self.topic().map(|it| format!(" of {}", Quoted(it))).unwrap_or_default();
+        let of_topic = self.topic().map_or_default(|it| format!(" of {}", Quoted(it)));
         match self {
             Self::Assigned { group, .. } => {
                 write!(f, "group {} has its partitions{of_topic}", Quoted(group))
@@ -167,7 +167,7 @@ pub fn first_unread<'a>(
 /// The end of a reason, if records do not count yet.
 pub fn pending(counts: &Counts) -> String {
     let open = counts.values().find(|it| it.has_open_transaction);
-    open.map(|it| format!(", and a transaction is open in {}", it.partition)).unwrap_or_default()
+    open.map_or_default(|it| format!(", and a transaction is open in {}", it.partition))
 }
 
 pub fn no_leader(partition: &PartitionName) -> String {

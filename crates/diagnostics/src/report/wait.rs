@@ -183,6 +183,6 @@ impl Inspector<'_> {
     }
 
     fn require(&self, kind: ResourceType, name: &str) -> Result<(), Unmet> {
-        (self.may_describe)(kind, name).then_some(()).ok_or(Unmet::Never(WaitFailure::Forbidden))
+        (self.may_describe)(kind, name).ok_or(Unmet::Never(WaitFailure::Forbidden))
     }
 }

@@ -235,7 +235,7 @@ fn skip_path(text: &str) -> Result<&str, &'static str> {
     if text.starts_with("..") {
         return Err("The name of a field is missing");
     }
-    let mut rest = skip_name(text.strip_prefix('.').unwrap_or(text))?;
+    let mut rest = skip_name(text.trim_prefix('.'))?;
     loop {
         if let Some(inner) = rest.strip_prefix('[') {
             let after = match inner.strip_prefix('*') {

@@ -322,7 +322,7 @@ impl Filter {
         let Some(key) = &self.query.key else { return true };
         let unquoted = unquoted(key);
         let is_key = |it: &[u8]| it == key.as_bytes() || it == unquoted.as_bytes();
-        let in_quotes = decoded.and_then(|it| it.strip_prefix(b"\"")?.strip_suffix(b"\""));
+        let in_quotes = decoded.and_then(|it| it.strip_circumfix(b"\"", b"\""));
         [record.key, decoded, in_quotes].into_iter().flatten().any(is_key)
             || record.key.is_some_and(|stored| is_number(stored, key.as_bytes()))
     }

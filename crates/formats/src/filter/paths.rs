@@ -255,7 +255,7 @@ mod tests {
         };
         match (json.starts_with('['), &parts(json)[..]) {
             (true, items) if let Ok(at) = first.parse::<usize>() => {
-                items.get(at).map(|it| find(it, after_first)).unwrap_or_default()
+                items.get(at).map_or_default(|it| find(it, after_first))
             }
             (true, items @ [_, ..]) => items.iter().flat_map(|it| find(it, path)).collect(),
             (_, [name, value])

@@ -252,7 +252,7 @@ impl Subjects {
                 warnings.extend(unread);
             } else if !path.is_dir() && !named.contains_key(&path) {
                 let stem = name.rsplit_once('.').map_or(&*name, |it| it.0);
-                let subject = names::decoded(stem.strip_suffix(".schema").unwrap_or(stem));
+                let subject = names::decoded(stem.trim_suffix(".schema"));
                 self.loose.extend((!is_of_topic(&subject)).then(|| subject.clone()));
                 warnings.extend(self.register(
                     disk,

@@ -97,7 +97,7 @@ impl Container {
     }
 
     pub fn unread(self) -> Vec<u8> {
-        [self.header.map(|header| header.bytes).unwrap_or_default(), self.start].concat()
+        [self.header.map_or_default(|header| header.bytes), self.start].concat()
     }
 }
 

@@ -109,7 +109,7 @@ impl Server {
         let (scheme, default_port) =
             if self.is_https { ("https", ":443") } else { ("http", ":80") };
         let authority = self.authority.to_ascii_lowercase();
-        let authority = authority.strip_suffix(default_port).unwrap_or(&authority);
+        let authority = authority.trim_suffix(default_port);
         match authority.strip_prefix("127.0.0.1") {
             Some(port) if port.is_empty() || port.starts_with(':') => {
                 format!("{scheme}://localhost{port}")

@@ -89,7 +89,7 @@ impl Metadata {
             rack_id: value.rack_id.as_ref().map(Arc::from),
             client: Client { id: Arc::from(&value.client_id), host: Arc::from(&value.client_host) },
             topics: topic_names(&value.subscribed_topic_names),
-            regex: value.subscribed_topic_regex.as_ref().map(Arc::from).unwrap_or_default(),
+            regex: value.subscribed_topic_regex.as_ref().map_or_default(Arc::from),
             rebalance_timeout_ms: value.rebalance_timeout_ms,
             assignor: value.server_assignor.as_ref().map(Arc::from),
             classic,

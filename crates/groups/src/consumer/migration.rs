@@ -81,7 +81,7 @@ pub fn encode_assignment(topics: &Topics, assignment: &Assignment, subscription:
     let mut writer = Writer::new();
     writer.put(&version.to_be_bytes());
     // The version is valid, and the names of topics are short.
-    message.encode(&mut writer, version).map(|()| writer.into_bytes()).unwrap_or_default()
+    message.encode(&mut writer, version).map_or_default(|()| writer.into_bytes())
 }
 
 /// A classic member's metadata, its assignment and the partitions that it has last reported, or why

@@ -122,7 +122,7 @@ impl ConsumerGroup {
         self.target.write(context, epoch, &mut targets, sender, out);
         self.notice_target(&new, out);
         let own = change.and_then(|change| new.members.iter().rfind(|it| it.id == change.id));
-        Some(own.map(|member| member.target.clone()).unwrap_or_default())
+        Some(own.map_or_default(|member| member.target.clone()))
     }
 
     fn snapshot(&self, context: &Context<'_>, epoch: i32, change: Option<&Change>) -> Snapshot {

@@ -70,7 +70,7 @@ impl Spec {
     }
 
     fn pools(&self) -> Vec<Pool<'_>> {
-        let is_uniform = self.members.windows(2).all(|pair| pair[0].0 == pair[1].0);
+        let is_uniform = self.members.array_windows().all(|[one, next]| one.0 == next.0);
         let (mut pools, mut places) = (Vec::<Pool<'_>>::new(), SortedMap::new());
         for (id, partitions) in self.topics.values() {
             if pools.is_empty() || !is_uniform {

@@ -191,7 +191,7 @@ impl ModernGroup for ShareGroup {
                     .set_current(id, CurrentAssignment { epoch: LEFT, ..Default::default() });
             }
             Entry::SharePartitions(value) => {
-                self.partitions = value.as_ref().map(StatePartitions::from).unwrap_or_default();
+                self.partitions = value.as_ref().map_or_default(StatePartitions::from);
             }
             // The other tombstones are only written when the group is deleted.
             _ => {}

@@ -61,7 +61,7 @@ impl StreamsGroup {
             task_offsets: describe_offsets(report.and_then(|it| it.offsets.as_ref())),
             task_end_offsets: describe_offsets(report.and_then(|it| it.end_offsets.as_ref())),
             assignment: describe_tasks(&member.current.assigned),
-            target_assignment: target.map(|tasks| describe_tasks(tasks)).unwrap_or_default(),
+            target_assignment: target.map_or_default(|tasks| describe_tasks(tasks)),
             ..Default::default()
         }
     }

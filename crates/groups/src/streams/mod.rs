@@ -109,7 +109,7 @@ impl ModernGroup for StreamsGroup {
     fn replay(&mut self, entry: &Entry) {
         match entry {
             Entry::StreamsGroup(value) => {
-                self.metadata = value.as_ref().map(GroupMetadata::from_record).unwrap_or_default();
+                self.metadata = value.as_ref().map_or_default(GroupMetadata::from_record);
             }
             Entry::StreamsTopology(value) => {
                 self.topology = value.as_ref().map(|value| Arc::new(Topology::from_record(value)));

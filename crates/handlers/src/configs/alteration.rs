@@ -95,7 +95,7 @@ fn list_of(
         let text = format!("Config value {verb} is not allowed for config key: {key}");
         return Err(invalid(text));
     }
-    let default = || definition.default.as_ref().map(Value::to_config_text).unwrap_or_default();
+    let default = || definition.default.as_ref().map_or_default(Value::to_config_text);
     Ok(settings.get(key).map_or_else(default, |text| text.to_string()))
 }
 

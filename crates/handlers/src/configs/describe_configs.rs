@@ -161,7 +161,7 @@ impl Here<'_> {
 
     fn settings(&self, kind: ResourceType, name: &str) -> Settings {
         let settings = self.image.settings(&ConfigResource::new(kind, name));
-        settings.map(|settings| (**settings).clone()).unwrap_or_default()
+        settings.map_or_default(|settings| (**settings).clone())
     }
 }
 

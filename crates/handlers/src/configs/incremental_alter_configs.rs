@@ -114,7 +114,7 @@ fn command(
     if kind == ResourceType::Broker && !context.is_for_controller() {
         check_broker_name(name, context.broker.node_id)?;
         let image = context.image();
-        let mut before = image.settings(&target).map(|it| (**it).clone()).unwrap_or_default();
+        let mut before = image.settings(&target).map_or_default(|it| (**it).clone());
         // What Kafka 3 has left is ignored, and must not block the change of another key.
         let behavior = context.broker.config.current().behavior();
         before.retain(|key, value| !behavior.needs_kafka3(Scope::Broker, key, value));

@@ -118,7 +118,7 @@ pub fn topic_entries(settings: &Settings, config: &Config) -> Vec<Entry> {
         .map(|key| {
             let broker_key = key.synonyms.first().copied();
             let value = topic::value(key.name, settings, config);
-            let synonyms = broker_key.map_or_else(Vec::new, |name| broker_synonyms(name, config));
+            let synonyms = broker_key.map_or_default(|name| broker_synonyms(name, config));
             let mut entry =
                 with_own(entry(key, value.as_ref()), settings, ConfigSource::Topic, synonyms);
             // The synonyms still have the value that the seed suspends, which an export needs.

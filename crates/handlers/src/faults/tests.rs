@@ -51,7 +51,7 @@ fn produce(id: Uuid, partitions: &[i32], sequence: Option<i32>) -> requests::Pro
         base_sequence,
         ..Default::default()
     };
-    let mut batch = BatchBuilder::new(sequence.map(idempotent).unwrap_or_default());
+    let mut batch = BatchBuilder::new(sequence.map_or_default(idempotent));
     batch.append(Timestamp(1), None, Some(b"value"));
     let records = Some(batch.build().unwrap().into());
     let partitions = partitions.iter().map(|&index| PartitionProduceData {

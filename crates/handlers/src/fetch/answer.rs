@@ -64,7 +64,7 @@ pub fn read(
     let has_transactions = isolation == Isolation::LastStable
         && diverging.is_none()
         && !(slice.is_some() && bytes == 0);
-    let regions = slice.map_or_else(Vec::new, |slice| {
+    let regions = slice.map_or_default(|slice| {
         slice.regions.into_iter().map(FileSlice::into_lease).map(region).collect()
     });
     let found = PartitionStatus {

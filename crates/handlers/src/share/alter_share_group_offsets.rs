@@ -66,7 +66,7 @@ async fn alter(
             }
             partitions.push(result);
         }
-        let topic_id = topic.map(|topic| topic.id).unwrap_or_default();
+        let topic_id = topic.map_or_default(|topic| topic.id);
         let topic_name = named.topic_name;
         topics.push(ResponseTopic { topic_name, topic_id, partitions, ..Default::default() });
     }

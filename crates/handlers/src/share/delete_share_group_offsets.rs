@@ -68,7 +68,7 @@ async fn delete(
             }
             Err(error) => (None, Some(error.into())),
         };
-        let (error_code, error_message) = error.map(code_and_message).unwrap_or_default();
+        let (error_code, error_message) = error.map_or_default(code_and_message);
         let topic_id = topic_id.unwrap_or_default();
         ResponseTopic { topic_name, topic_id, error_code, error_message, ..Default::default() }
     });

@@ -133,7 +133,7 @@ async fn look_up(
     };
     let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|same| ResponseTopic {
         topic_name: (&same[0].topic).into(),
-        topic_id: image.topic(&same[0].topic).map(|topic| topic.id).unwrap_or_default(),
+        topic_id: image.topic(&same[0].topic).map_or_default(|topic| topic.id),
         partitions: same.iter().map(result).collect(),
         ..Default::default()
     });

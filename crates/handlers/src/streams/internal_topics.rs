@@ -76,7 +76,7 @@ pub async fn create(context: &RequestContext<'_>, group: Arc<str>, topics: &[Cre
 fn admit(context: &RequestContext<'_>, topic: &CreatableTopic) -> Result<(), ApiError> {
     seed_keys::refuse(topic.configs.iter().map(|it| &*it.name))?;
     let is_admitted = mutations::admit_automatic(context, topic.num_partitions);
-    is_admitted.then_some(()).ok_or_else(|| ErrorCode::ThrottlingQuotaExceeded.into())
+    is_admitted.ok_or_else(|| ErrorCode::ThrottlingQuotaExceeded.into())
 }
 
 fn convert(topic: &CreatableTopic) -> CreateTopic {

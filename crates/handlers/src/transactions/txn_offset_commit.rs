@@ -104,7 +104,7 @@ fn offset(
         partition: partition.partition_index,
         offset: Offset(partition.committed_offset),
         leader_epoch: LeaderEpoch(partition.committed_leader_epoch),
-        metadata: partition.committed_metadata.as_ref().map(Arc::from).unwrap_or_default(),
+        metadata: partition.committed_metadata.as_ref().map_or_default(Arc::from),
     }
 }
 

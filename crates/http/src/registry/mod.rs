@@ -8,7 +8,6 @@ mod headers;
 mod in_broker;
 mod password_file;
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -152,9 +151,8 @@ impl Service {
         };
         let (stream, peer) = within(TIMEOUT, open_http(tls, stream, address, broker)).await??;
         let peer = peer.as_ref();
-        let service = service_fn(move |request| async move {
-            Ok::<_, Infallible>(self.answer(request, peer).await)
-        });
+        let service =
+            service_fn(move |request| async move { Ok::<_, !>(self.answer(request, peer).await) });
         let mut server = http1::Builder::new();
         // `echo … | nc` in health checks closes its side first.
         server.max_buf_size(HEAD).half_close(true).title_case_headers(true);

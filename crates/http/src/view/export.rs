@@ -77,7 +77,7 @@ pub fn part(source: &mut Source<'_>, fields: &str) -> Result<ExportPart, Refusal
         }
         Ok(out.len() < PART_BYTES)
     })?;
-    Ok(ExportPart { text: String::from_utf8_lossy(&out).into_owned(), step })
+    Ok(ExportPart { text: String::from_utf8_lossy_owned(out), step })
 }
 
 fn append_csv(query: &Query, record: &Record<'_>, rows: &mut RowMaker<'_, '_>, out: &mut Vec<u8>) {

@@ -321,7 +321,7 @@ pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, R
     let partitions = names.iter().map(|name| {
         let lag = lag(name, &progress, &ends);
         let committed = progress.get(name).copied().and_then(Progress::offset);
-        let readers = readers.get(name).map(Vec::as_slice).unwrap_or_default();
+        let readers = readers.get(name).map_or_default(Vec::as_slice);
         Partition {
             topic: name.topic.to_string(),
             index: name.partition,

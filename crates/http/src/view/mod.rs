@@ -156,7 +156,7 @@ impl Source<'_> {
     }
 
     fn require(&self, operation: Operation, kind: ResourceType, name: &str) -> Result<(), Refusal> {
-        self.allows(operation, kind, name).then_some(()).ok_or_else(|| {
+        self.allows(operation, kind, name).ok_or_else(|| {
             let user = self.user.principal();
             let reason = format!("{user} lacks the right {operation:?} on {kind:?} {name}.");
             Refusal::new(StatusCode::FORBIDDEN, reason)

@@ -180,7 +180,7 @@ pub fn whole(source: &mut Source<'_>, fields: &str) -> Result<Row, Refusal> {
     let ends = Ends::of(source, [name.clone()].into_iter())?;
     let offline = || Refusal::not_found(format!("{name} is offline, or does not exist."));
     let (start, end) = ends.start(&name).zip(ends.end(&name)).ok_or_else(offline)?;
-    (start..end).contains(&query.offset).then_some(()).ok_or_else(missing)?;
+    (start..end).contains(&query.offset).ok_or_else(missing)?;
     let mut reader = Reader::new(source, &name.topic, &filter, &rows, WHOLE)?;
     let (rows, _) = reader.read(&name, query.offset, query.offset.saturating_add(1), 1)?;
     rows.into_iter().next().ok_or_else(missing)

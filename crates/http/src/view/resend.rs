@@ -147,7 +147,7 @@ impl From<CopyError> for Refusal {
         match error {
             CopyError::Source(error) | CopyError::Target(error) => error.into(),
             CopyError::Refused(place, refusal) => {
-                let place = place.map_or_else(String::new, |RecordPlace { partition, offset }| {
+                let place = place.map_or_default(|RecordPlace { partition, offset }| {
                     format!(" at offset {offset} of partition {partition}")
                 });
                 let reason = format!("Cannot send the record{place}: {}.", refusal.reason);

@@ -257,7 +257,7 @@ impl RowMaker<'_, '_> {
         {
             return Content { schema: None, kind: Some(kind), text: Some(text) };
         }
-        decoded.map(Content::by_registry).unwrap_or_default()
+        decoded.map_or_default(Content::by_registry)
     }
 
     fn note_attempt(&mut self, record: &Record<'_>, part: Part, decoded: Option<&Decoded>) {

@@ -35,7 +35,7 @@ pub fn of(source: &mut Source<'_>, topic: &Topic) -> Result<Vec<Tiers>, ClientEr
     let tiering = parts.tiering.as_ref().filter(|_| source.may_describe_cluster());
     let tiers = names.iter().map(|name| {
         let id = PartitionId { topic_id: topic.id, partition: name.partition };
-        let (remote_size, error) = tiering.map(|it| it.describe(id)).unwrap_or_default();
+        let (remote_size, error) = tiering.map_or_default(|it| it.describe(id));
         Tiers {
             first_local: local.get(name).copied(),
             last_remote: remote.get(name).copied(),

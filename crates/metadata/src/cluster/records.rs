@@ -267,6 +267,8 @@ fn known_version<T: Message>(key: i16, version: u32) -> Result<i16, RecordError>
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn hex(bytes: &[u8]) -> String {
@@ -324,7 +326,7 @@ mod tests {
         assert_eq!(MetadataRecord::decode(&[1, 20, 9, 0]), version);
         let trailing = Err(RecordError::TrailingBytes { key: 20, bytes: 1 });
         assert_eq!(MetadataRecord::decode(&[1, 20, 0, 0, 7]), trailing);
-        assert!(matches!(MetadataRecord::decode(&[1]), Err(RecordError::Frame(_))));
-        assert!(matches!(MetadataRecord::decode(&[1, 20, 0]), Err(RecordError::Malformed { .. })));
+        assert_matches!(MetadataRecord::decode(&[1]), Err(RecordError::Frame(_)));
+        assert_matches!(MetadataRecord::decode(&[1, 20, 0]), Err(RecordError::Malformed { .. }));
     }
 }

@@ -248,7 +248,6 @@ fn ranges(features: &Features) -> impl Iterator<Item = (&Arc<str>, i16, i16)> {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use ottla_protocol::messages::abort_transaction_record::AbortTransactionRecord;
     use ottla_protocol::messages::access_control_entry_record::AccessControlEntryRecord;
@@ -286,7 +285,7 @@ mod tests {
 
     fn snapshot(image: &ClusterImage) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
-        let done: Result<(), Infallible> = image.for_each_record(|record| {
+        let done: Result<(), !> = image.for_each_record(|record| {
             records.push(record);
             Ok(())
         });

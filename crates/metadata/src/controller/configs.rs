@@ -341,7 +341,7 @@ impl ControllerMachine {
     }
 
     fn current(&self, resource: &ConfigResource) -> Map {
-        self.image.settings(resource).map(|settings| (**settings).clone()).unwrap_or_default()
+        self.image.settings(resource).map_or_default(|settings| (**settings).clone())
     }
 }
 

@@ -137,7 +137,7 @@ fn check(
     }
     let mut isr = wanted.isr.iter().map(|(broker, _)| *broker).collect::<Vec<_>>();
     isr.order();
-    let is_repeated = isr.windows(2).any(|pair| pair[0] == pair[1]);
+    let is_repeated = isr.array_windows().any(|[one, next]| one == next);
     let is_foreign = isr.iter().any(|broker| !partition.replicas.contains(broker));
     let recovering = LeaderRecoveryState::Recovering;
     let still_recovers = wanted.recovery == recovering && isr.len() > 1;

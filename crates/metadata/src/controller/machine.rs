@@ -4,7 +4,6 @@
 //! one), and data that only the active controller needs, in memory. The other files in this
 //! directory contain its decisions by subject: topics, brokers, leadership, settings, producer ids.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -363,7 +362,7 @@ impl Machine for ControllerMachine {
     type Command = Command;
     type Record = MetadataRecord;
     type Answer = Answer;
-    type Effect = Infallible;
+    type Effect = !;
     type Error = ReplayError;
 
     fn decide(

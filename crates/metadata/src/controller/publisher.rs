@@ -1,7 +1,6 @@
 //! Publishes committed metadata, and writes snapshots of it.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -141,8 +140,8 @@ impl Observer<ControllerMachine> for &mut MetadataPublisher {
         tracing::info!(target: "ottla::node::topic_changes", "{}", notice.text());
     }
 
-    fn start(&mut self, effect: Infallible) {
-        match effect {}
+    fn start(&mut self, effect: !) {
+        effect
     }
 
     fn committed(&mut self, high_watermark: Offset) {

@@ -95,6 +95,8 @@ fn read_segment(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use bytes::Bytes;
     use ottla_storage::log::file_names::segment_file;
     use ottla_system::sys::memory_disk::MemoryDisk;
@@ -126,7 +128,7 @@ mod tests {
         }
         let mut lengths = Vec::new();
         let read = read_stored(&*disk, directory, &mut |value| lengths.push(value.len()));
-        assert!(matches!(read, Err(OpenError::Batch { .. })), "{read:?}");
+        assert_matches!(read, Err(OpenError::Batch { .. }), "{read:?}");
         assert_eq!(lengths, [7, 3, long, long, 4, 5]);
     }
 }

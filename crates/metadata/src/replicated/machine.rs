@@ -1,6 +1,5 @@
 //! The interface of a replicated state machine. `[P]`
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use ottla_types::{Offset, Timestamp};
@@ -16,7 +15,7 @@ pub trait Machine {
     /// The result of a command.
     type Answer;
     /// Work outside of the machine that starts when its records are committed, such as writing
-    /// transaction markers. `Infallible` if there is none.
+    /// transaction markers. `!` if there is none.
     type Effect;
     /// A record contradicts the state. The process must stop using both.
     type Error: std::error::Error;
@@ -89,7 +88,7 @@ pub struct Ticket(pub u64);
 
 /// The result of a command or a timeout.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Decision<R, A, E = Infallible> {
+pub struct Decision<R, A, E = !> {
     /// Records to append, in this order.
     pub records: Vec<R>,
     /// Append all records or none, as one batch.

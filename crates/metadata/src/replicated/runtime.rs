@@ -391,7 +391,6 @@ pub enum RunError<M: std::error::Error, J: std::error::Error> {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use ottla_system::sys::clock::{ManualClock, within};
     use ottla_types::Timestamp;
@@ -414,7 +413,7 @@ mod tests {
         type Record = i64;
         type Answer = i64;
         type Effect = &'static str;
-        type Error = Infallible;
+        type Error = !;
 
         fn decide(&mut self, _: Now, ticket: Ticket, add: Vec<i64>) -> DecisionOf<Self> {
             if let Some(handle) = &self.repeats {
@@ -427,7 +426,7 @@ mod tests {
             Decision { effects, rests_on, ..Decision::atomic(add, ticket, sum) }
         }
 
-        fn replay(&mut self, _: Offset, record: &i64) -> Result<(), Infallible> {
+        fn replay(&mut self, _: Offset, record: &i64) -> Result<(), !> {
             self.sum += record;
             Ok(())
         }
@@ -456,9 +455,9 @@ mod tests {
 
     impl Journal for Memory {
         type Record = i64;
-        type Error = Infallible;
+        type Error = !;
 
-        async fn append(&mut self, records: &[i64], _: bool) -> Result<Appended, Infallible> {
+        async fn append(&mut self, records: &[i64], _: bool) -> Result<Appended, !> {
             let first_offset = self.end;
             self.end += i64::try_from(records.len()).unwrap();
             Ok(Appended { first_offset, last_offset: self.end + -1 })

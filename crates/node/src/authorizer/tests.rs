@@ -1,5 +1,7 @@
 //! The settings of the authorizer, and what it serves before the ACLs are loaded.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use ottla_config::Config;
 use ottla_config::ignored::{ALLOW_EVERYONE, SUPER_USERS};
@@ -111,7 +113,7 @@ fn only_super_users_and_the_quorum_are_served_before_the_acls_are_loaded() {
         let mut waiting = send(&open, "alice", Api::DeleteTopics);
         assert!(within(Duration::from_secs(60), &mut waiting).await.is_none());
         open.complete_initial_load();
-        assert!(matches!(waiting.await, Reply::Silence));
+        assert_matches!(waiting.await, Reply::Silence);
         assert!(open.allows(&action, Purpose::Inquiry));
     });
 }

@@ -168,6 +168,8 @@ fn commit_epoch(state: &Transaction, open: &OpenTransaction) -> ProducerEpoch {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use ottla_types::ProducerId;
 
     use super::*;
@@ -247,7 +249,7 @@ mod tests {
                     let is_in_doubt = (number..=last).any(has_trace);
                     let knows_client = states >= 2 || version == 0;
                     if knows_client && !is_in_doubt {
-                        assert!(matches!(action, Action::Abort | Action::Nothing), "{case}");
+                        assert_matches!(action, Action::Abort | Action::Nothing, "{case}");
                     }
                     // The markers of a later abort end it too.
                     let state = producer.state.as_ref().map(|it| it.state);

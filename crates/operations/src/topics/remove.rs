@@ -99,7 +99,7 @@ impl Plan for DeletePlan {
         for (topic, result) in self.topics.0.iter().zip(delete_exactly(client, &asked, mode)) {
             // The topic has existed, so another client has deleted it, or a request whose response was lost.
             let is_gone = |it: &ClientError| it.code() == Some(ErrorCode::UnknownTopicOrPartition);
-            let result = result.or_else(|error| if is_gone(&error) { Ok(()) } else { Err(error) });
+            let result = result.or_else(|error| is_gone(&error).ok_or(error));
             outcome.add(vec![change(topic, None)], result);
         }
         Ok(outcome)

@@ -173,7 +173,7 @@ impl WritePlan<'_> {
                 bytes => bytes.map(Some).map_err(|reason| Problem::Invalid.error(reason)),
             };
         }
-        let digits = key.strip_prefix(b"-").unwrap_or(key);
+        let digits = key.trim_prefix(b"-");
         if part.is_exact
             || digits.is_empty()
             || !digits.iter().all(u8::is_ascii_digit)

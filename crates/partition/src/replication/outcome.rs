@@ -92,6 +92,8 @@ pub fn of_replica(changed: Result<Position, PartitionError>) -> Outcome {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use ottla_storage::log::LogConfig;
     use ottla_types::LeaderEpoch;
 
@@ -105,6 +107,6 @@ mod tests {
         lead(replicas.each_ref(), 1, 0);
         let asked = replicas[1].begin_to_follow(LeaderEpoch(0)).unwrap();
         let outcome = apply(&replicas[1], &asked, Err(ErrorCode::OffsetMovedToTieredStorage));
-        assert!(matches!(outcome, Outcome::Retry(_)), "{outcome:?}");
+        assert_matches!(outcome, Outcome::Retry(_), "{outcome:?}");
     }
 }

@@ -1,5 +1,6 @@
 //! A leader and a follower on disks in memory.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -212,12 +213,12 @@ fn an_answer_of_an_earlier_leader_is_refused() {
     let answer = fetch(&one, &position).unwrap();
     lead([&one, &two], 1, 4);
     let late = two.replicate(&position, &answer);
-    assert!(matches!(late, Err(PartitionError::NotLeaderOrFollower)));
+    assert_matches!(late, Err(PartitionError::NotLeaderOrFollower));
     let early = two.begin_to_follow(LeaderEpoch(5));
-    assert!(matches!(early, Err(PartitionError::NotLeaderOrFollower)));
+    assert_matches!(early, Err(PartitionError::NotLeaderOrFollower));
     lead([&one, &two], 2, 5);
     let leads = two.begin_to_follow(LeaderEpoch(5));
-    assert!(matches!(leads, Err(PartitionError::NotLeaderOrFollower)));
+    assert_matches!(leads, Err(PartitionError::NotLeaderOrFollower));
 }
 
 #[test]
@@ -230,7 +231,7 @@ fn damaged_and_later_batches_are_not_stored() {
     let mut damaged = answer.records.to_vec();
     *damaged.last_mut().unwrap() ^= 1;
     let stored = two.replicate(&position, &Fetched { records: damaged.into(), ..answer.clone() });
-    assert!(matches!(stored, Err(PartitionError::Append(_))), "{stored:?}");
+    assert_matches!(stored, Err(PartitionError::Append(_)), "{stored:?}");
     let mut later = answer.records.to_vec();
     later[15] = 4; // The last byte of the leader epoch.
     let next = two.replicate(&position, &Fetched { records: later.into(), ..answer }).unwrap();
@@ -270,7 +271,7 @@ fn a_follower_adopts_the_log_start_even_within_a_batch() {
     lead([&one, &new], 1, 4);
     let position = new.begin_to_follow(LeaderEpoch(4)).unwrap();
     let refused = fetch(&one, &position);
-    assert!(matches!(refused, Err(PartitionError::OffsetOutOfRange)));
+    assert_matches!(refused, Err(PartitionError::OffsetOutOfRange));
     let range = LogRange { start: Offset(1), end: Offset(4) };
     let position = new.continue_within(LeaderEpoch(4), range).unwrap();
     assert_eq!(position.fetch_offset, Offset(1));

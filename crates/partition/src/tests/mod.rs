@@ -2,6 +2,7 @@
 
 pub mod follower;
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -150,12 +151,12 @@ fn with_one_replica_an_append_is_readable_immediately() {
 fn only_the_leader_takes_appends_and_answers_consumers() {
     let partition = partition_with(LogConfig::default());
     let appended = partition.append_in(LeaderEpoch::NONE, &batch(1), &client(), Acks::Leader);
-    assert!(matches!(appended, Err(PartitionError::NotLeaderOrFollower)));
+    assert_matches!(appended, Err(PartitionError::NotLeaderOrFollower));
     partition.lead_or_follow(&leadership(2, 3, &[1, 2], &[1, 2])).unwrap();
     let appended = partition.append_in(LeaderEpoch::NONE, &batch(1), &client(), Acks::Leader);
-    assert!(matches!(appended, Err(PartitionError::NotLeaderOrFollower)));
+    assert_matches!(appended, Err(PartitionError::NotLeaderOrFollower));
     let read = partition.read(&CONSUMER, &at(0), ALL);
-    assert!(matches!(read, Err(PartitionError::NotLeaderOrFollower)));
+    assert_matches!(read, Err(PartitionError::NotLeaderOrFollower));
     let anywhere = Reader { leader_only: false, ..CONSUMER };
     assert_eq!(read_len(&partition, &anywhere, 0), 0, "a follower serves newer consumers");
 }
@@ -168,13 +169,13 @@ fn leader_epochs_are_compared_when_the_client_gives_one() {
         partition.read(&CONSUMER, &position, ALL)
     };
     assert!(read(5).is_ok());
-    assert!(matches!(read(4), Err(PartitionError::FencedLeaderEpoch)));
-    assert!(matches!(read(6), Err(PartitionError::UnknownLeaderEpoch)));
+    assert_matches!(read(4), Err(PartitionError::FencedLeaderEpoch));
+    assert_matches!(read(6), Err(PartitionError::UnknownLeaderEpoch));
     let end = |claimed, epoch| partition.end_of_epoch(LeaderEpoch(claimed), LeaderEpoch(epoch));
     append(&partition, 4);
     assert_eq!(end(-1, 5).unwrap(), Some((LeaderEpoch(5), Offset(4))));
     assert_eq!(end(5, 9).unwrap(), None);
-    assert!(matches!(end(4, 5), Err(PartitionError::FencedLeaderEpoch)));
+    assert_matches!(end(4, 5), Err(PartitionError::FencedLeaderEpoch));
 }
 
 #[test]
@@ -184,7 +185,7 @@ fn offsets_outside_the_log_are_refused() {
     assert_eq!(read_len(&partition, &CONSUMER, 2), 0, "the end is a place to wait");
     for offset in [-1, 3] {
         let read = partition.read(&CONSUMER, &at(offset), ALL);
-        assert!(matches!(read, Err(PartitionError::OffsetOutOfRange)), "{offset}");
+        assert_matches!(read, Err(PartitionError::OffsetOutOfRange), "{offset}");
     }
 }
 
@@ -202,7 +203,7 @@ fn consumers_read_only_up_to_the_high_watermark() {
     let stranger =
         Reader { follower: Some(FetchingReplica { broker: BrokerId(3), ..SECOND }), ..follower };
     let read = partition.read(&stranger, &at(0), ALL);
-    assert!(matches!(read, Err(PartitionError::NotLeaderOrFollower)));
+    assert_matches!(read, Err(PartitionError::NotLeaderOrFollower));
 }
 
 #[tokio::test]
@@ -243,10 +244,8 @@ fn too_few_in_sync_replicas_refuse_acks_all_only() {
     partition.lead_or_follow(&leadership(1, 5, &[1, 2], &[1])).unwrap();
     let refused = partition.append_in(LeaderEpoch::NONE, &batch(1), &client(), Acks::All);
     let (in_sync, min_in_sync) = (1, 2);
-    assert!(
-        matches!(refused, Err(PartitionError::NotEnoughReplicas { in_sync: a, min_in_sync: b })
-            if (a, b) == (in_sync, min_in_sync))
-    );
+    assert_matches!(refused, Err(PartitionError::NotEnoughReplicas { in_sync: a, min_in_sync: b })
+            if (a, b) == (in_sync, min_in_sync));
     let appended =
         partition.append_in(LeaderEpoch::NONE, &batch(1), &client(), Acks::Leader).unwrap();
     assert!(!appended.committed, "nor does the high watermark move");
@@ -312,7 +311,7 @@ fn an_idempotent_batch_sent_twice_is_stored_once() {
     assert!(again.info.duplicate && again.committed);
     assert_eq!((again.info.first_offset, again.required.offset), (Offset(0), Offset(2)));
     assert_eq!(partition.offsets().log_end, Offset(4));
-    assert!(matches!(send(9), Err(PartitionError::Append(AppendError::Producer(_)))));
+    assert_matches!(send(9), Err(PartitionError::Append(AppendError::Producer(_))));
 }
 
 #[test]
@@ -367,7 +366,7 @@ async fn a_new_epoch_fences_the_previous_one() {
     assert_eq!(waiting.await.unwrap(), Err(CommitError::NotLeaderOrFollower));
 
     let refused = partition.append_in(old, &batch(1), &client(), Acks::All);
-    assert!(matches!(refused, Err(PartitionError::FencedLeaderEpoch)), "{refused:?}");
+    assert_matches!(refused, Err(PartitionError::FencedLeaderEpoch), "{refused:?}");
     partition.follower_fetched(SECOND, &at(1), &seen).unwrap();
     assert_eq!(partition.offsets().high_watermark, Offset(0), "said to the leader before");
     follower_fetches(&partition, 1);
@@ -408,14 +407,14 @@ async fn delete_records_moves_the_log_start_within_the_high_watermark() {
     let partition = alone();
     append(&partition, 5);
     let beyond = partition.delete_records(Some(Offset(6)));
-    assert!(matches!(beyond, Err(PartitionError::OffsetOutOfRange)));
+    assert_matches!(beyond, Err(PartitionError::OffsetOutOfRange));
     assert_eq!(partition.delete_records(Some(Offset(3))).unwrap(), Offset(3));
     assert_eq!(partition.deleted(Offset(3)).await.unwrap(), Offset(3));
     assert_eq!(partition.delete_records(Some(Offset(2))).unwrap(), Offset(2), "done already");
     assert_eq!(partition.offsets().log_start, Offset(3));
     assert_eq!(partition.delete_records(None).unwrap(), Offset(5));
     let read = partition.read(&CONSUMER, &at(4), ALL);
-    assert!(matches!(read, Err(PartitionError::OffsetOutOfRange)));
+    assert_matches!(read, Err(PartitionError::OffsetOutOfRange));
 }
 
 /// Deletes the records of a partition whose follower has not done so yet.
@@ -456,7 +455,7 @@ fn compacted_topics_keep_their_records() {
     partition.lead_or_follow(&leadership(1, 5, &[1], &[1])).unwrap();
     append(&partition, 1);
     let deleted = partition.delete_records(None);
-    assert!(matches!(deleted, Err(PartitionError::PolicyViolation)));
+    assert_matches!(deleted, Err(PartitionError::PolicyViolation));
 }
 
 fn question(spec: OffsetSpec, isolation: Option<Isolation>) -> OffsetQuestion {
@@ -502,7 +501,7 @@ fn a_new_leader_returns_no_latest_offset_before_its_first_commit() {
     partition.lead_or_follow(&leadership(1, 6, &[1, 2], &[1, 2])).unwrap();
     let find = |spec, isolation| offset_for(&partition, &question(spec, isolation));
     let consumer = Some(Isolation::HighWatermark);
-    assert!(matches!(find(OffsetSpec::Latest, consumer), Err(LookupError::OffsetNotAvailable)));
+    assert_matches!(find(OffsetSpec::Latest, consumer), Err(LookupError::OffsetNotAvailable));
     assert!(find(OffsetSpec::Earliest, consumer).is_ok());
     let replica = find(OffsetSpec::Latest, None).unwrap().unwrap();
     assert_eq!(replica.offset, Offset(3));
@@ -526,16 +525,16 @@ fn a_diverging_follower_gets_the_offset_of_divergence() {
     assert_eq!(read(5, 6).unwrap().diverging, Some((LeaderEpoch(5), Offset(3))));
     assert_eq!(read(3, 5).unwrap().diverging, None);
     assert_eq!(read(5, 7).unwrap().diverging, None);
-    assert!(matches!(read(3, 9), Err(PartitionError::OffsetOutOfRange)));
+    assert_matches!(read(3, 9), Err(PartitionError::OffsetOutOfRange));
 }
 
 #[test]
 fn a_removed_partition_returns_errors() {
     let partition = alone();
     partition.retire();
-    assert!(matches!(partition.read(&CONSUMER, &at(0), ALL), Err(PartitionError::Gone)));
+    assert_matches!(partition.read(&CONSUMER, &at(0), ALL), Err(PartitionError::Gone));
     let appended = partition.append_in(LeaderEpoch::NONE, &batch(1), &client(), Acks::Leader);
-    assert!(matches!(appended, Err(PartitionError::Gone)));
+    assert_matches!(appended, Err(PartitionError::Gone));
     partition.lead_or_follow(&leadership(1, 9, &[1], &[1])).unwrap();
     assert!(!partition.is_leader());
 }

@@ -1,5 +1,7 @@
 //! Tests of the message formats 0 and 1, and of the conversions from and to them.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use ottla_types::{Offset, Timestamp};
 use proptest::prelude::*;
@@ -234,7 +236,7 @@ fn decompression_bombs_end_at_the_limit_in_both_directions() {
     let small = |offset| (offset, 5, None, Some(b"small".to_vec()));
     let stored = batch(at(0), Codec::Lz4, &[small(0), (1, 5, None, Some(zeros)), small(2)]);
     assert_eq!(entries_of_set(1, &fetch(1, &stored, 0, 1000).unwrap()), [small(0)]);
-    assert!(matches!(fetch(1, &stored, 1, 1000), Err(DownConversionError::TooLarge(_))));
+    assert_matches!(fetch(1, &stored, 1, 1000), Err(DownConversionError::TooLarge(_)));
     assert_eq!(entries_of_set(1, &fetch(1, &stored, 2, 1000).unwrap()), [small(2)]);
 }
 
@@ -292,8 +294,8 @@ fn records_before_an_unconvertible_batch_are_delivered() {
         let set = fetch(1, &[&good[..], bad].concat(), 0, 1000).unwrap();
         assert_eq!(set, plain_set(1, &entries()));
     }
-    assert!(matches!(fetch(1, &zstd, 3, 1000), Err(DownConversionError::Zstd)));
-    assert!(matches!(fetch(1, &damaged, 3, 1000), Err(DownConversionError::Corrupt(_))));
+    assert_matches!(fetch(1, &zstd, 3, 1000), Err(DownConversionError::Zstd));
+    assert_matches!(fetch(1, &damaged, 3, 1000), Err(DownConversionError::Corrupt(_)));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests of the validation of produced and replicated batches.
 
+use std::assert_matches;
+
 use ottla_types::{Offset, ProducerEpoch};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -514,5 +516,5 @@ fn compressed_records_are_checked_if_a_rule_concerns_single_records() {
     };
     assert!(check(i64::MAX).is_ok());
     assert!(check(100).is_ok());
-    assert!(matches!(check(99), Err(ValidateError::Refused(_))));
+    assert_matches!(check(99), Err(ValidateError::Refused(_)));
 }

@@ -111,7 +111,7 @@ impl<'a> Call<'a> {
     fn selection(&self, default: &str) -> impl Fn(&str) -> bool {
         let prefix = self.request.parameter("subjectPrefix").unwrap_or(default);
         let prefix = match self.request.context {
-            Some(_) => self.scope(prefix.strip_prefix(":*:").unwrap_or(prefix)),
+            Some(_) => self.scope(prefix.trim_prefix(":*:")),
             None => prefix.to_owned(),
         };
         move |name| has_prefix(name, &prefix)

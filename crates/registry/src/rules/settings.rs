@@ -128,7 +128,7 @@ impl<'a> Call<'a> {
     fn require_mutable_mode(&self) -> Result<(), Error> {
         self.require(Right::Administer)?;
         let fixed = || Code::NotPermitted.because("Modes cannot change: mode.mutability is false");
-        self.defaults.is_mode_mutable.then_some(()).ok_or_else(fixed)
+        self.defaults.is_mode_mutable.ok_or_else(fixed)
     }
 
     pub(super) fn set_mode(&self, scope: String) -> Decided {

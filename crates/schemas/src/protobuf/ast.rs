@@ -187,7 +187,7 @@ impl Setting {
 
 /// The name in parentheses, which mark an extension.
 pub fn extension_name(name: &str) -> Option<&str> {
-    name.strip_prefix('(')?.strip_suffix(')')
+    name.strip_circumfix('(', ')')
 }
 
 /// The last value of a plain option.

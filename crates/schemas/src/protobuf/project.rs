@@ -30,7 +30,7 @@ const BUILTIN_FILES: [(&str, &str); 3] = [
 /// Whether registries know this file, so that serializers make no reference for it.
 pub fn is_builtin_import(path: &str) -> bool {
     BUILTIN_FILES.iter().any(|(folder, names)| {
-        let name = path.strip_prefix(folder).and_then(|it| it.strip_suffix(".proto"));
+        let name = path.strip_circumfix(folder, ".proto");
         names.split(' ').any(|it| Some(it) == name)
     })
 }

@@ -81,7 +81,7 @@ fn parse_address(text: &str) -> Option<IpAddr> {
 }
 
 fn without_brackets(text: &str) -> &str {
-    text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text)
+    text.strip_circumfix('[', ']').unwrap_or(text)
 }
 
 /// Unlike the standard library, Kafka accepts leading zeros.

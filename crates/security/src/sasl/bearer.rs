@@ -18,7 +18,7 @@ pub type Object = Map<String, Value>;
 /// The authorization id and the token in the first message of a client. Extensions are ignored.
 pub fn parse_message(message: &[u8]) -> Option<(Option<String>, &str)> {
     let (authorization_id, rest) = split_header(str::from_utf8(message).ok()?)?;
-    let fields = rest.strip_prefix(SEPARATOR)?.strip_suffix("\x01\x01")?;
+    let fields = rest.strip_circumfix(SEPARATOR, "\x01\x01")?;
     let mut auth = None;
     for field in fields.split(SEPARATOR) {
         let (key, value) = field.split_once('=').filter(|(key, value)| is_field(key, value))?;

@@ -64,7 +64,7 @@ impl Endpoint {
     /// Reads the file of a `file:` URL.
     pub fn read_file(&self) -> Result<Vec<u8>, String> {
         let path = self.url.split_once(':').map_or("", |(_, path)| path);
-        read_file(file_of_url(path.strip_prefix("//localhost").unwrap_or(path)))
+        read_file(file_of_url(path.trim_prefix("//localhost")))
     }
 
     fn scheme(&self) -> String {

@@ -286,7 +286,7 @@ impl Session {
             error_message: Some(message.into()),
             ..Default::default()
         };
-        let reply = header.map(|header| encode(header, &response)).unwrap_or_default();
+        let reply = header.map_or_default(|header| encode(header, &response));
         Failure { reply, ..format!("{mechanism}: {}", rejection.reason).into() }
     }
 }

@@ -42,7 +42,7 @@ impl GeneratedStore {
         };
         let keys = Keys::load(&lookup, &mut Vec::new()).ok().flatten();
         let has_ca = pem::certificates(&text).is_ok_and(|chain| chain.len() == 2);
-        let leaves = keys.as_ref().filter(|_| has_ca).map(Keys::leaves).unwrap_or_default();
+        let leaves = keys.as_ref().filter(|_| has_ca).map_or_default(Keys::leaves);
         let leaf = leaves.first().ok_or_else(|| TlsError::new("it is damaged"))?;
         for time in [now, now + MIN_REMAINING] {
             leaf.check_dates(UnixTime::since_unix_epoch(time))

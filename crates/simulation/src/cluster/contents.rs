@@ -40,7 +40,7 @@ fn read_committed(
             first_offset: it.first_offset.0,
             ..Default::default()
         });
-        let bytes = read.slice.map(|slice| slice.read().unwrap()).unwrap_or_default();
+        let bytes = read.slice.map_or_default(|slice| slice.read().unwrap());
         let end = each_visible(&bytes, &aborted.collect::<Vec<_>>(), &mut |record| {
             if record.offset >= from {
                 take(record);

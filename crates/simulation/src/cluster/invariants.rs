@@ -186,7 +186,7 @@ pub fn check_structure(node: BrokerId, replica: &Partition) {
 
 /// Returns the rule that a log breaks.
 fn check_log(log: &Log) -> Result<(), &'static str> {
-    let require = |holds: bool, rule| if holds { Ok(()) } else { Err(rule) };
+    let require = |holds: bool, rule| holds.ok_or(rule);
     let (marks, end) = (log.marks(), log.log_end_offset());
     let bases = log.segments().map(|segment| segment.base());
     require(bases.is_sorted_by(|a, b| a < b), "segments are in order")?;

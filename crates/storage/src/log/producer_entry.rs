@@ -437,7 +437,7 @@ impl PendingProducer {
         } else {
             self.current.epoch == ProducerEpoch(-1) || follows(last, sequence)
         };
-        if in_order { Ok(()) } else { Err(out_of_order) }
+        in_order.ok_or(out_of_order)
     }
 
     fn append_marker(

@@ -155,7 +155,7 @@ impl Disk for RealDisk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         // The parent of a relative path with one component is empty.
-        let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+        let path = if path.is_empty() { Path::new(".") } else { path };
         self.syncs.run(|| files::sync_dir(path))
     }
 

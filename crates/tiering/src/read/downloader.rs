@@ -1,6 +1,5 @@
 //! Downloads what readers have missed, in limited memory.
 
-use std::convert::Infallible;
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
@@ -78,7 +77,7 @@ impl Downloader {
     }
 
     /// Runs the downloads, until it is dropped.
-    pub async fn run(self: &Arc<Self>) -> Infallible {
+    pub async fn run(self: &Arc<Self>) -> ! {
         let mut tasks = JoinSet::new();
         loop {
             if within(TRIM_INTERVAL, self.queued.notified()).await.is_none() {

@@ -52,7 +52,7 @@ pub fn is_harmless(key: &str) -> bool {
 
 /// Returns true if some Kafka client knows the key, and the key concerns security.
 pub fn is_about_security(key: &str) -> bool {
-    security_keys().any(|known| known == key.strip_prefix(REGISTRY_PREFIX).unwrap_or(key))
+    security_keys().any(|known| known == key.trim_prefix(REGISTRY_PREFIX))
 }
 
 /// Returns true if the key affects only the speed, the timeouts or the diagnostics of a client.
@@ -70,7 +70,7 @@ fn is_known(key: &str) -> bool {
 pub fn is_credential(key: &str) -> bool {
     let starts =
         ["sasl.", "basic.auth.", "bearer.auth.", "ssl.key", "ssl.certificate.", "ottla.ssl.key."];
-    starts.iter().any(|start| key.strip_prefix(REGISTRY_PREFIX).unwrap_or(key).starts_with(start))
+    starts.iter().any(|start| key.trim_prefix(REGISTRY_PREFIX).starts_with(start))
 }
 
 /// Returns a key for a message. The rest of a key whose `=` was mistyped may be a password.
@@ -85,7 +85,7 @@ pub fn check_typed(typed: &Properties) -> Result<(), Failure> {
     };
     let similar = || nearest(&normalized(key), ordinary_keys().chain(security_keys()));
     let meant = meant_key(key).or_else(|| similar().map(str::to_owned));
-    let advice = meant.map_or_else(String::new, |meant| format!(". Did you mean {meant}?"));
+    let advice = meant.map_or_default(|meant| format!(". Did you mean {meant}?"));
     Err(Failure::Usage(format!("-X: no Kafka client has the setting {}{advice}", shown(key))))
 }
 
@@ -96,8 +96,7 @@ pub fn check_own(key: &str) -> Result<(), Failure> {
         return Ok(());
     }
     let own = ordinary_keys().chain(security_keys()).filter(|it| it.starts_with(OWN_PREFIX));
-    let advice =
-        nearest(&plain, own).map_or_else(String::new, |it| format!(". Did you mean {it}?"));
+    let advice = nearest(&plain, own).map_or_default(|it| format!(". Did you mean {it}?"));
     Err(Failure::Usage(format!("Ottla has no client setting {}{advice}", shown(key))))
 }
 

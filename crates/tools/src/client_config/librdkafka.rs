@@ -219,7 +219,7 @@ pub fn uses_oidc(settings: &Settings) -> bool {
 pub fn escape_backslashes(text: &str) -> String {
     let escaped = text.split_inclusive(['\n', '\r']).map(|line| {
         let key = line.split_once('=').map_or("", |(key, _)| key.trim());
-        let key = key.strip_prefix(REGISTRY_PREFIX).unwrap_or(key);
+        let key = key.trim_prefix(REGISTRY_PREFIX);
         // A certificate fits into one line only with `\n`.
         let is_literal = ["sasl.username", "sasl.password", "https.ca.location"].contains(&key)
             || (KEYS.iter().any(|(librdkafka_key, _)| *librdkafka_key == key)

@@ -137,7 +137,7 @@ fn settings(client: &mut Client, name: &str) -> Result<Vec<(String, String)>, Fa
     let resource = Resource::ClientMetrics(name.to_owned());
     let entries = configs::describe(client, &[resource], false)?;
     let entries = entries.into_iter().flatten().map(|entry| {
-        (entry.name.to_string(), entry.value.map_or_else(String::new, |value| value.to_string()))
+        (entry.name.to_string(), entry.value.map_or_default(|value| value.to_string()))
     });
     Ok(entries.collect())
 }

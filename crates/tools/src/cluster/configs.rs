@@ -377,7 +377,7 @@ impl Options {
                 "Completed updating default config for {kind} in the cluster."
             )?,
             _ => {
-                let one = kind.strip_suffix('s').unwrap_or(kind);
+                let one = kind.trim_suffix('s');
                 writeln!(console.out, "Completed updating config for {one} {name}.")?;
             }
         }
@@ -399,7 +399,7 @@ impl Options {
             }
             return Ok(());
         }
-        let one = kind.strip_suffix('s').unwrap_or(kind);
+        let one = kind.trim_suffix('s');
         let names = match entities.names.first() {
             Some(name) => {
                 if kind == "topics"

@@ -189,7 +189,7 @@ impl Job<'_> {
         }
         drop(source);
         self.files.finish_rewrite(target)?;
-        Ok(decoder.map(|decoder| decoder.summary).unwrap_or_default())
+        Ok(decoder.map_or_default(|decoder| decoder.summary))
     }
 }
 

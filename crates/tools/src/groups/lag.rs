@@ -111,7 +111,7 @@ mod tests {
         let shown = |logs: &TopicLogs, offsets: &[i64], assigned: &[TopicPartition]| {
             let committed = offsets.iter().map(|it| Committed { offset: *it, leader_epoch: None });
             let committed = (0..).map(name).zip(committed).collect();
-            logs.total_lag(&committed, assigned).map(|it| it.to_string()).unwrap_or_default()
+            logs.total_lag(&committed, assigned).map_or_default(|it| it.to_string())
         };
         assert_eq!(shown(&logs, &[5], &[]), "≤7");
         assert_eq!(shown(&logs, &[9, 8], &[]), "1");

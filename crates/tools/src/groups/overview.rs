@@ -82,7 +82,7 @@ fn lags<'g>(
     let with_offsets = committed.iter().flatten().flat_map(SortedMap::keys);
     let logs = TopicLogs::look_up(client, with_offsets.chain(assigned.values().flatten()))?;
     for (name, offsets) in committing.into_iter().zip(committed) {
-        let assigned = assigned.get(name).map(Vec::as_slice).unwrap_or_default();
+        let assigned = assigned.get(name).map_or_default(Vec::as_slice);
         if let Some(lag) = offsets.ok().and_then(|offsets| logs.total_lag(&offsets, assigned)) {
             lags.insert(name, lag);
         }

@@ -241,7 +241,7 @@ fn members(name: &str, group: &Group, verbose: bool, layout: Layout) -> Vec<Stri
             member.client_id.clone(),
             member.assigned.len().to_string(),
             cell(member.epoch),
-            assigned.map(groups_describe::partitions).unwrap_or_default(),
+            assigned.map_or_default(groups_describe::partitions),
         ]
     });
     let mut rows = Vec::from_iter(rows);

@@ -344,7 +344,7 @@ fn read_payloads(path: &Path, delimiter: &str) -> Result<Vec<Vec<u8>>, Failure> 
         return Err(Failure::message("File does not exist or empty file provided."));
     }
     let delimiter = if delimiter == "\\n" { "\n" } else { delimiter };
-    let text = text.strip_suffix(delimiter).unwrap_or(&text);
+    let text = text.trim_suffix(delimiter);
     Ok(text.split(delimiter).map(|payload| payload.as_bytes().to_vec()).collect())
 }
 

@@ -458,7 +458,7 @@ fn print_verdict(
 
 fn print_table(versions: &[SchemaVersion], console: &mut Console<'_>) -> Result<(), Failure> {
     let columns = ["SUBJECT", "VERSION", "ID", "TYPE"].map(|it| Column::growing(it).at_least(8));
-    let number = |number: Option<i32>| number.map(|it| it.to_string()).unwrap_or_default();
+    let number = |number: Option<i32>| number.map_or_default(|it| it.to_string());
     let rows = versions.iter().map(|it| {
         let subject = visible(it.subject.as_deref().unwrap_or_default());
         [subject, number(it.version), number(it.id), visible(&it.schema_type)]

@@ -235,7 +235,7 @@ fn list(names: impl Iterator<Item = String>) -> String {
 }
 
 fn date(millis: i64) -> String {
-    DateFormat::new("yyyy-MM-dd'T'HH:mm").map(|format| format.text(millis)).unwrap_or_default()
+    DateFormat::new("yyyy-MM-dd'T'HH:mm").map_or_default(|format| format.text(millis))
 }
 
 fn print(tokens: &[DescribedDelegationToken], out: &mut dyn Write) -> Result<(), Failure> {

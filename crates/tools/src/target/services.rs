@@ -144,7 +144,7 @@ pub(crate) fn find(
                 config.withheld_file_note()
             };
             let error = error.to_string();
-            let advice = advice.map_or_else(String::new, |advice| format!(" {advice}"));
+            let advice = advice.map_or_default(|advice| format!(" {advice}"));
             format!(
                 "{broker} cannot be asked for its {name}: {}.{advice}",
                 error.trim_end_matches('.')

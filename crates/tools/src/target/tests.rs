@@ -1,5 +1,7 @@
 //! Tests the choice of a target with tables.
 
+use std::assert_matches;
+
 use super::*;
 use crate::enclosing_run::TemporaryBroker;
 
@@ -178,7 +180,7 @@ fn input_that_would_be_ignored_is_refused() {
         ("schemas -b=a:1 --registry=http://r", "-b would have no effect"),
     ] {
         let outcome = outcome(line);
-        assert!(matches!(&outcome, Err(Failure::Usage(it)) if it.contains(reason)), "{outcome:?}");
+        assert_matches!(&outcome, Err(Failure::Usage(it)) if it.contains(reason), "{outcome:?}");
     }
     assert!(outcome("$servers=").is_err());
     check(&[("kafka -b=a:1 --file=typo -X=lingr.ms=1", "a:1 bootstrap.server lingr.ms")]);

@@ -231,7 +231,7 @@ impl Options {
         writeln!(console.out, "Status of partition reassignment:")?;
         let current = replicas(client, wanted.keys().map(|name| &*name.topic))?;
         for (name, wanted) in &wanted {
-            let now = current.get(name).map(Vec::as_slice).unwrap_or_default();
+            let now = current.get(name).map_or_default(Vec::as_slice);
             match () {
                 () if active.contains_key(name) => {
                     writeln!(

@@ -262,7 +262,7 @@ impl Session {
         let mut result =
             self.call(wire::SASL, Writer::default().buffer(response.as_bytes())).await?;
         self.is_logged_in = result.text()?.starts_with("rspauth=");
-        if self.is_logged_in { Ok(()) } else { Err(Error::Denied) }
+        self.is_logged_in.ok_or(Error::Denied)
     }
 
     fn request(&self, path: &str) -> Writer {

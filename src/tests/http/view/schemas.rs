@@ -1,5 +1,6 @@
 //! Schemas on secured brokers: from the node's own registry, and from another one with TLS and a login.
 
+use std::assert_matches;
 use std::ffi::OsString;
 use std::path::Path;
 
@@ -87,7 +88,7 @@ fn alice_sees_only_her_schemas(cluster: &SecuredCluster, url: &str, config: &Pat
     for change in ["check-schema", "register-schema", "delete-schema"] {
         let subjects = ["open-key", "hidden-key", ":.:hidden-key"];
         let statuses = subjects.map(|subject| alice(&format!("{change} name={subject}{int}")));
-        assert!(matches!(statuses, [200, 403, 403]), "{change}: {statuses:?}");
+        assert_matches!(statuses, [200, 403, 403], "{change}: {statuses:?}");
     }
     let reference = r#""references":[{"name":"a","subject":"hidden-key","version":1}]}"#;
     let referring = int.replace('}', &format!(",{reference}"));

@@ -104,7 +104,7 @@ pub async fn ends(
         );
     }
     while let Some(called) = calls.join_next().await {
-        for topic in called.ok().flatten().map(|it| it.topics).unwrap_or_default() {
+        for topic in called.ok().flatten().map_or_default(|it| it.topics) {
             for listed in topic.partitions {
                 let end = match ErrorCode::from_code(listed.error_code) {
                     Some(ErrorCode::None) => Ok(Offset(listed.offset)),

@@ -60,7 +60,7 @@ impl ClassicGroup {
             ..MemberMetadata::default()
         });
         let value = GroupMetadataValue {
-            protocol_type: self.protocol_type.as_ref().map(Str::from).unwrap_or_default(),
+            protocol_type: self.protocol_type.as_ref().map_or_default(Str::from),
             generation: self.generation,
             protocol: self.protocol.as_ref().map(Str::from),
             leader: self.leader.as_ref().map(Str::from),

@@ -45,8 +45,7 @@ impl Member {
         self.protocols
             .iter()
             .find(|(name, _)| &**name == protocol)
-            .map(|(_, metadata)| metadata.clone())
-            .unwrap_or_default()
+            .map_or_default(|(_, metadata)| metadata.clone())
     }
 
     /// True while the member waits for an answer; it sends no heartbeats then.

@@ -35,7 +35,7 @@ use super::command::{Answer, Join};
 
 /// How long a new member can wait for its first answer. Its client may have disconnected and joined
 /// again under another id.
-const NEW_MEMBER_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+const NEW_MEMBER_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Shortest time in which static members can join again. Their rebalance timeouts may be zero.
 const SHORTEST_WAIT: Duration = Duration::from_millis(100);
@@ -472,7 +472,7 @@ impl ClassicGroup {
                 Some(_) => {}
             }
         }
-        if self.members.contains_key(member) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
+        self.members.contains_key(member).ok_or(ErrorCode::UnknownMemberId)
     }
 
     // ── rebalancing ─────────────────────────────────────────────────────────

@@ -39,7 +39,7 @@ impl LoadingGroups {
             group: id.clone(),
             kind: Kind::Classic,
             group_type: Kind::Classic.name(),
-            protocol_type: value.map(|value| Arc::from(&value.protocol_type)).unwrap_or_default(),
+            protocol_type: value.map_or_default(|value| Arc::from(&value.protocol_type)),
             state: state.name(),
             members,
         })

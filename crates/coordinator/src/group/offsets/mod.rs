@@ -187,11 +187,11 @@ impl GroupMachine {
         let found =
             |topic: &Arc<str>, partition: i32, value: Option<&CommittedOffset>| FetchedOffset {
                 topic: topic.clone(),
-                topic_id: value.map(|value| value.topic_id).unwrap_or_default(),
+                topic_id: value.map_or_default(|value| value.topic_id),
                 partition,
                 offset: value.map_or(Offset::NONE, |value| value.offset),
                 leader_epoch: value.map_or(LeaderEpoch::NONE, |value| value.leader_epoch),
-                metadata: value.map(|value| value.metadata.clone()).unwrap_or_default(),
+                metadata: value.map_or_default(|value| value.metadata.clone()),
                 pending: self.offsets.is_pending(group, topic, partition),
             };
         let Some(partitions) = partitions else {

@@ -72,7 +72,7 @@ impl<'a> Words<'a> {
     }
 
     fn list(&self, key: &str) -> Vec<&'a str> {
-        self.0.get(key).map(|words| words.split(',').collect()).unwrap_or_default()
+        self.0.get(key).map_or_default(|words| words.split(',').collect())
     }
 }
 
@@ -87,7 +87,7 @@ pub fn config() -> GroupConfig {
         commit_timeout: Duration::from_secs(5),
         offset_metadata_max_bytes: 8,
         omits_topic_ids: false,
-        offsets_retention: Duration::from_secs(7 * 24 * 3600),
+        offsets_retention: Duration::from_hours(7 * 24),
         offsets_retention_check_interval: Duration::from_secs(600),
     }
 }

@@ -60,7 +60,7 @@ pub fn config() -> TransactionConfig {
         max_timeout_ms: 900_000,
         two_phase_commit: false,
         timeout_check_interval: Duration::from_secs(10),
-        id_expiration: Duration::from_secs(7 * 24 * 3600),
+        id_expiration: Duration::from_hours(7 * 24),
         expiration_check_interval: Duration::from_secs(3600),
     }
 }

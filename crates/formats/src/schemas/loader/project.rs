@@ -146,7 +146,7 @@ fn ambiguous(name: &str, first: &str, second: &str) -> String {
 /// among the names of all references. So the main schema also gets those names.
 fn add_resolved_names(units: &mut [Unit]) -> Result<(), String> {
     let id_of = |unit: &Unit| {
-        let ids = outline(Format::Json, &unit.text).map(|it| it.types).unwrap_or_default();
+        let ids = outline(Format::Json, &unit.text).map_or_default(|it| it.types);
         ids.into_iter()
             .find(|it| !it.is_nested)
             .map(|it| it.name)

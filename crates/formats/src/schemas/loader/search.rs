@@ -204,7 +204,7 @@ impl Loader {
             it.text.contains(short_name(names[0])) || it.name.contains(short_name(names[0]))
         });
         let broken = suspects.find_map(|it| it.outline().err());
-        let broken = broken.map(|it| format!(". It may be in {it}")).unwrap_or_default();
+        let broken = broken.map_or_default(|it| format!(". It may be in {it}"));
         Err(self.not_found(noun, names[0]) + &broken)
     }
 

@@ -82,7 +82,7 @@ impl StateStore {
     ) -> Decided {
         check_numbers(&key, operation)?;
         let stored = self.partitions.get(&key);
-        let known = || if exists { Ok(()) } else { Err(ErrorCode::UnknownTopicOrPartition) };
+        let known = || exists.ok_or(ErrorCode::UnknownTopicOrPartition);
         match operation {
             &Operation::Initialize { state_epoch, start_offset } => {
                 stored.map_or(Ok(()), |stored| stored.check_state_epoch(state_epoch))?;
@@ -119,7 +119,7 @@ impl StateStore {
             }
             Operation::ReadSummary => {
                 known()?;
-                let summary = stored.map(Stored::summary).unwrap_or_default();
+                let summary = stored.map_or_default(Stored::summary);
                 Ok((Reply { summary, batches: Vec::new() }, None))
             }
         }

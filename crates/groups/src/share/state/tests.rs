@@ -1,5 +1,6 @@
 //! The share coordinator's rules, on a log in memory. `[P]`
 
+use std::assert_matches;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
@@ -124,7 +125,7 @@ fn cold_snapshots_let_the_log_be_pruned_and_stop_when_it_is_idle() {
     for start in 1..=4 {
         shard.call(1, write(1, 0, start, &[])).unwrap();
     }
-    assert!(matches!(shard.log[4..], [StateRecord::Update(..), StateRecord::Snapshot(..)]));
+    assert_matches!(shard.log[4..], [StateRecord::Update(..), StateRecord::Snapshot(..)]);
     assert_eq!(shard.store.first_needed_offset(), Some(Offset(0)));
     assert_eq!((shard.cool(), shard.cool()), (2, 0));
     assert_eq!(shard.store.first_needed_offset(), Some(Offset(6)));

@@ -1,5 +1,6 @@
 //! Single rules of streams groups. `[P]`
 
+use std::assert_matches;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
@@ -326,7 +327,7 @@ fn a_shutdown_lasts_until_the_group_is_empty_and_missing_tags_are_reported() {
     shard.settings.streams.rack_aware_assignment_tags = vec!["rack".into(), "zone".into()];
     let tags = Some(vec![KeyValue { key: "rack".into(), ..Default::default() }]);
     let response = shard.accept(&Request { client_tags: tags, ..join("c", "r", &stateless()) });
-    assert!(matches!(statuses(&response)[..], [(6, text)] if text.contains("[zone]")));
+    assert_matches!(statuses(&response)[..], [(6, text)] if text.contains("[zone]"));
 }
 
 #[test]
@@ -359,7 +360,7 @@ fn a_source_topic_that_is_named_repeatedly_counts_once() {
     // The indexes of a copartition group refer to the list as it was sent.
     shard.set_topic("other", 3);
     let response = shard.accept(&beat("a", 2));
-    assert!(matches!(statuses(&response)[..], [(2, text)] if text.contains("in=2, other=3")));
+    assert_matches!(statuses(&response)[..], [(2, text)] if text.contains("in=2, other=3"));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! The log directories of replicas.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -78,5 +80,5 @@ fn brokers_report_the_directories_of_their_replicas() {
     assert_eq!(rig.written(), "change 0 leader -1 in [\"d002\"]\n");
     let stale =
         rig.ask(AssignReplicas { broker: BrokerId(1), epoch: epoch + 1, assignments: Vec::new() });
-    assert!(matches!(stale, Answer::Refused(error) if error.code == ErrorCode::StaleBrokerEpoch));
+    assert_matches!(stale, Answer::Refused(error) if error.code == ErrorCode::StaleBrokerEpoch);
 }

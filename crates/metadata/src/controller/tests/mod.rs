@@ -10,6 +10,7 @@ mod seed;
 pub mod start;
 mod users;
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -674,7 +675,7 @@ fn producer_ids_are_allocated_in_blocks_to_the_current_broker_epoch() {
     assert_eq!(firsts, [(0, 1000), (1000, 1000)]);
     assert_eq!(rig.written(), "producer ids to 2000\n");
     let stale = rig.ask(AllocateProducerIds { broker: BrokerId(1), epoch: epoch - 1 });
-    assert!(matches!(stale, Answer::Refused(error) if error.code == ErrorCode::StaleBrokerEpoch));
+    assert_matches!(stale, Answer::Refused(error) if error.code == ErrorCode::StaleBrokerEpoch);
 }
 
 #[test]

@@ -140,7 +140,7 @@ impl Examination {
         if loss.offset == Offset::ZERO || !self.damaged_snapshots.is_empty() {
             return restore;
         }
-        let cut = loss.place.map_or_else(String::new, |Place { segment, position }| {
+        let cut = loss.place.map_or_default(|Place { segment, position }| {
             let file = segments::name(segment);
             format!("run `truncate -s {position} {file}` there, and remove later *.log files and ")
         });

@@ -284,5 +284,5 @@ fn read_controls(file: &dyn DiskFile, batch: &WalkedBatch) -> io::Result<Vec<Con
         return Ok(Vec::new());
     }
     let bytes = file.read_to_end_at(batch.position, header.total_len)?;
-    Ok(BatchView::parse(&bytes).map(|batch| controls(&batch)).unwrap_or_default())
+    Ok(BatchView::parse(&bytes).map_or_default(|batch| controls(&batch)))
 }

@@ -1,5 +1,6 @@
 //! Elections: pre-votes and votes (KIP-595, KIP-996). `[P]`
 
+use std::debug_assert_matches;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
@@ -67,7 +68,7 @@ impl Node {
 
     /// Begins an epoch and asks for votes.
     fn become_candidate(&mut self, turn: &mut Turn<'_>) {
-        debug_assert!(matches!(self.role, Role::Prospective(_)), "pre-votes come first");
+        debug_assert_matches!(self.role, Role::Prospective(_), "pre-votes come first");
         self.epoch = LeaderEpoch(self.epoch.0.saturating_add(1));
         (self.leader, self.voted) = (None, Some(self.me));
         self.persist(turn);

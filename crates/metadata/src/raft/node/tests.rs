@@ -1,5 +1,6 @@
 //! Single decisions of a node, one event at a time. `raft::simulation` tests sequences of events.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::*;
@@ -147,7 +148,7 @@ fn a_vote_goes_to_one_candidate_with_all_records_and_is_durable_first() {
         if body == Body::Vote(true)
             && matches!(events, [Event::Request(_, Request::Vote(vote))] if !vote.pre_vote)
         {
-            assert!(matches!(outputs[0], Output::Persist(_)), "{outputs:?}");
+            assert_matches!(outputs[0], Output::Persist(_), "{outputs:?}");
         }
         (error, body == Body::Vote(true))
     };
@@ -269,7 +270,7 @@ fn a_log_that_differs_from_the_leaders_commits_nothing() {
     let fetched = Event::Response(BrokerId(2), call, Response { error, epoch, leader, body });
     assert_eq!(node.step(at(NOW), fetched, &log), [Output::Truncate(Offset(2))]);
     let outputs = node.step(at(NOW), Event::Synced(Offset(2)), &log);
-    assert!(matches!(outputs[..], [Output::Send(..)]), "{outputs:?}");
+    assert_matches!(outputs[..], [Output::Send(..)], "{outputs:?}");
 }
 
 #[test]
@@ -288,7 +289,7 @@ fn a_snapshot_that_is_gone_is_replaced_by_the_next_one() {
     }
     node.step(at(NOW), event, &log);
     let outputs = node.step(at(node.next_tick()), Event::Tick, &log);
-    assert!(matches!(outputs[..], [Output::Send(_, _, Request::Fetch(_))]), "{outputs:?}");
+    assert_matches!(outputs[..], [Output::Send(_, _, Request::Fetch(_))], "{outputs:?}");
 }
 
 #[test]
@@ -428,15 +429,15 @@ fn a_new_quorum_begins_early_only_with_all_voters() {
     let mut node = start(&log, ElectionState::NONE);
     let calls = asked(&node.step(at(NOW), Event::Started, &log));
     node.step(at(NOW), grant(calls[0], 0), &log);
-    assert!(matches!(node.role(), Role::Prospective(_)));
+    assert_matches!(node.role(), Role::Prospective(_));
     let mut complete = node.clone();
     complete.step(at(NOW), grant(calls[1], 0), &log);
-    assert!(matches!(complete.role(), Role::Candidate(_)));
+    assert_matches!(complete.role(), Role::Candidate(_));
     let later = at(node.next_tick());
     assert!(later.now >= NOW + Timeouts::DEFAULT.election);
     let calls = asked(&node.step(later, Event::Tick, &log));
     node.step(later, grant(calls[0], 0), &log);
-    assert!(matches!(node.role(), Role::Candidate(_)), "then a majority is enough");
+    assert_matches!(node.role(), Role::Candidate(_), "then a majority is enough");
 }
 
 #[test]
@@ -450,7 +451,7 @@ fn a_voter_lets_a_preferred_one_go_first_but_not_for_ever() {
     assert_eq!((node.epoch().0, due), (1, NOW + Duration::from_millis(100)));
     node.step(at(due - Duration::from_millis(1)), vote(2, 1, 1, 5, true), &log);
     node.step(at(due), Event::Tick, &log);
-    assert!(matches!(node.role(), Role::Candidate(_)));
+    assert_matches!(node.role(), Role::Candidate(_));
 }
 
 #[test]
@@ -476,9 +477,9 @@ fn a_voter_without_a_leader_stands_soon_when_a_shorter_log_asks() {
     let later = node.next_tick();
     node.step(at(later), Event::Tick, &log);
     node.step(at(later), vote(2, 1, 1, 1, true), &log);
-    assert!(matches!(node.role(), Role::Unattached { .. }));
+    assert_matches!(node.role(), Role::Unattached { .. });
     node.step(at(later + Duration::from_millis(50)), Event::Tick, &log);
-    assert!(matches!(node.role(), Role::Prospective(_)));
+    assert_matches!(node.role(), Role::Prospective(_));
 }
 
 #[test]
@@ -523,5 +524,5 @@ fn a_node_that_has_lost_its_files_ends_its_own_election_when_it_votes_for_a_long
     let granted = response(&node.step(later, vote(2, 2, 1, 5, false), &log)).clone();
     assert_eq!(granted.body, Body::Vote(true));
     node.step(later, Event::Response(BrokerId(3), pre_vote.unwrap(), granted), &log);
-    assert!(matches!(node.role(), Role::Unattached { .. }), "{:?}", node.role());
+    assert_matches!(node.role(), Role::Unattached { .. }, "{:?}", node.role());
 }

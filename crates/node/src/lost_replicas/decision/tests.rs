@@ -1,5 +1,7 @@
 //! Walks all cases of three replicas, of which broker 1 decides.
 
+use std::assert_matches;
+
 use ottla_protocol::messages::partition_change_record::PartitionChangeRecord;
 use ottla_types::directory::{LOST, UNASSIGNED};
 
@@ -127,7 +129,7 @@ fn only_the_default_election_without_a_replica_needs_an_intact_one_that_was_last
         for intact in subsets(compared) {
             let action = decide(facts, compared, &intact);
             if needs_one && !order[..facts.min_in_sync].iter().any(|id| intact.contains(id)) {
-                assert!(matches!(action, Action::WaitAndWarn(_)), "{facts:?} {intact:?}");
+                assert_matches!(action, Action::WaitAndWarn(_), "{facts:?} {intact:?}");
             } else {
                 assert_eq!(action, if_all_are_intact, "{facts:?} {compared:?} {intact:?}");
             }
@@ -157,7 +159,7 @@ fn a_wait_ends_by_itself_or_has_a_warning_that_names_a_missing_broker() {
         }
         Action::WaitAndWarn(Obstacle::Absent(id)) => assert!(!facts.active.contains(&id)),
         Action::WaitAndWarn(obstacle) => {
-            assert!(matches!(obstacle, Obstacle::Silent(id) if !compared.contains(&id)));
+            assert_matches!(obstacle, Obstacle::Silent(id) if !compared.contains(&id));
         }
         Action::Elect { .. } => {}
     });

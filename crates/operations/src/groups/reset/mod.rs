@@ -300,7 +300,7 @@ impl<'r> Idle<'r> {
             let listed = reset.position.listed(self.name).filter(|it| !it.is_empty());
             return Ok(listed.ok_or_else(|| Error::NotListed(group()))?.keys().cloned().collect());
         }
-        let inputs = self.topology.as_ref().map(|it| it.input_topics()).unwrap_or_default();
+        let inputs = self.topology.as_ref().map_or_default(|it| it.input_topics());
         let mut names = Vec::new();
         for scope in reset.topics {
             names.extend(all.of(scope)?);

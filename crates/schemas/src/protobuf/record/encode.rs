@@ -255,7 +255,7 @@ fn by_number<'m, 'j>(
 
 /// `members` is sorted by number.
 fn repeated_field<'m>(members: &[Member<'m, '_>]) -> Option<&'m Field> {
-    members.windows(2).find(|pair| pair[0].0.number == pair[1].0.number).map(|pair| pair[0].0)
+    members.array_windows().find(|[one, next]| one.0.number == next.0.number).map(|[one, _]| one.0)
 }
 
 fn expected(what: &str, value: &Node<'_>) -> SchemaError {

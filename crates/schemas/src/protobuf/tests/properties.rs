@@ -195,7 +195,7 @@ fn a_damaged_schema_is_refused_or_can_be_stored() {
     for mut generator in generators() {
         for text in [&generator.file().0, super::text::SOURCE] {
             let descriptor = BASE64.decode(schema(text).formatted("serialized")).unwrap();
-            let text = String::from_utf8_lossy(&generator.damage(text.as_bytes())).into_owned();
+            let text = String::from_utf8_lossy_owned(generator.damage(text.as_bytes()));
             for damaged in [text, BASE64.encode(generator.damage(&descriptor))] {
                 if let Ok(schema) = register(&damaged, &[]) {
                     assert_stable(&schema);
@@ -217,7 +217,7 @@ fn a_damaged_record_is_refused_or_is_json() {
             if let Ok(decoded) = schema.decode(&generator.damage(&record)) {
                 assert!(json::parse(&decoded).is_ok(), "{decoded}");
             }
-            let damaged = String::from_utf8_lossy(&generator.damage(json.as_bytes())).into_owned();
+            let damaged = String::from_utf8_lossy_owned(generator.damage(json.as_bytes()));
             if let Ok(encoded) = schema.encode(&damaged, None) {
                 assert!(schema.decode(&encoded).is_ok(), "{damaged}");
             }

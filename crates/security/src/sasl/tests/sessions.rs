@@ -1,5 +1,7 @@
 //! Logins with passwords and delegation tokens, and the states of a session.
 
+use std::assert_matches;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_protocol::messages::api_versions_request::ApiVersionsRequest;
@@ -52,7 +54,7 @@ fn only_the_log_tells_a_wrong_password_from_an_unknown_user_and_it_has_neither_s
             }
             assert_eq!(peer.reason, format!("{mechanism}: {reason}"));
             assert_eq!(peer.gate(&metadata()), Gate::Expired);
-            assert!(matches!(peer.receive(handshake(1, mechanism)), Step::Failed(_)));
+            assert_matches!(peer.receive(handshake(1, mechanism)), Step::Failed(_));
         }
     }
 }
@@ -158,7 +160,7 @@ fn a_delegation_token_identifies_its_owner_until_it_expires() {
 fn after_handshake_v0_messages_have_no_header() {
     for mechanism in WITH_PASSWORDS {
         let (mut peer, login) = (peer(), user(mechanism, "alice", "secret", ""));
-        assert!(matches!(peer.receive(handshake(0, mechanism)), Step::Reply(_)));
+        assert_matches!(peer.receive(handshake(0, mechanism)), Step::Reply(_));
         let (mut exchange, first) = login.start(0).unwrap();
         let mut next = Some(first);
         while let Some(message) = next {
@@ -174,7 +176,7 @@ fn after_handshake_v0_messages_have_no_header() {
     let mut peer = peer();
     peer.receive(handshake(0, "PLAIN"));
     let step = peer.receive(Bytes::from_static(b"\0alice\0wrong"));
-    assert!(matches!(step, Step::Failed(failure) if failure.reply.is_empty()));
+    assert_matches!(step, Step::Failed(failure) if failure.reply.is_empty());
 }
 
 #[test]
@@ -189,7 +191,7 @@ fn requests_out_of_order_end_the_login() {
     let versions = || frame(0, &ApiVersionsRequest::default());
     let unknown_version = [&[0, 17, 0, 2], &handshake(1, "PLAIN")[4..]].concat().into();
     for early in [metadata(), authenticate(b"\0alice\0secret"), unknown_version] {
-        assert!(matches!(peer().receive(early), Step::Failed(failure) if failure.reply.is_empty()));
+        assert_matches!(peer().receive(early), Step::Failed(failure) if failure.reply.is_empty());
     }
     for late in [versions(), handshake(1, "PLAIN")] {
         let mut peer = peer();

@@ -62,7 +62,7 @@ fn log_in(keys: &Settings, trust: &Settings) -> Result<String, String> {
 
 #[track_caller]
 fn assert_fails<T>(result: Result<T, impl ToString>, expected: &str) {
-    let error = result.err().map(|error| error.to_string()).unwrap_or_default();
+    let error = result.err().map_or_default(|error| error.to_string());
     assert!(error.contains(expected), "{error:?} lacks {expected:?}");
     assert!(!error.contains("secret") && !error.contains('\n'), "{error:?}");
 }

@@ -213,7 +213,7 @@ proptest! {
         if let Some(found) = certificates(&bytes) {
             prop_assert_eq!(Some(found), certificates(&whole));
         }
-        for entry in read(&bytes, None).map(|contents| contents.keys).unwrap_or_default() {
+        for entry in read(&bytes, None).map_or_default(|contents| contents.keys) {
             if let crate::tls::stores::StoredKey::Jks(key) = entry.key {
                 prop_assert!(jks::decrypt_key(&key, "wrong").is_err());
             }
@@ -242,7 +242,7 @@ proptest! {
         let at = at.index(text.len());
         let damaged = [&text[..at], &piece, text.get(at + removed..).unwrap_or("")].concat();
         for error in [pem::key(&damaged).err(), pem::certificates(&damaged).err()] {
-            let error = error.map(|error| error.to_string()).unwrap_or_default();
+            let error = error.map_or_default(|error| error.to_string());
             prop_assert!(error.split(' ').all(|word| word.len() < 13), "{}", error);
         }
     }

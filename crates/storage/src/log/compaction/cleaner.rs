@@ -295,7 +295,7 @@ impl Work<'_> {
     }
 
     fn count(&mut self, bytes: u64) -> Result<(), CleaningError> {
-        if self.pace.moved(bytes) { Ok(()) } else { Err(CleaningError::GivenUp) }
+        self.pace.moved(bytes).ok_or(CleaningError::GivenUp)
     }
 }
 

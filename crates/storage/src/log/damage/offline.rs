@@ -53,7 +53,7 @@ pub fn check_folder(
     let is_swapping = listed.keys().any(|file| file.phase == Phase::Swap);
     listed.retain(|file, _| file.phase == Phase::Live);
     let found: Vec<_> = group_files(listed).0.into_iter().filter(|(_, it)| it.0).collect();
-    let epochs = EpochFile::load(&folder, true).map(|file| file.get().clone()).unwrap_or_default();
+    let epochs = EpochFile::load(&folder, true).map_or_default(|file| file.get().clone());
     let mut report = OfflineReport { segments: found.len(), ..OfflineReport::default() };
     let (mut gaps, mut is_marked) = (KnownGaps::read(&folder)?, false);
     let missing = missing_segments(&entries, LogKind::Partition);

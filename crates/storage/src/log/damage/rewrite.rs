@@ -315,7 +315,7 @@ impl Log {
     fn replace_by(&mut self, rewrite: &mut Rewrite) -> io::Result<()> {
         let Range { start: first, end } = rewrite.offsets;
         let last = rewrite.written.last().map_or(first, Segment::base);
-        let mut left = self.segment(first).map_or_else(Vec::new, |it| it.damage().to_vec());
+        let mut left = self.segment(first).map_or_default(|it| it.damage().to_vec());
         left.retain(|it| {
             !(rewrite.is_whole || rewrite.replaced.contains(it) || rewrite.shortened.contains(it))
         });

@@ -1,5 +1,7 @@
 //! Append, read, roll, truncate.
 
+use std::assert_matches;
+
 use ottla_records::control::EndTransactionMarker;
 use ottla_system::sys::memory_disk::Fault;
 use ottla_system::sys::page_cache::OnMiss;
@@ -65,7 +67,7 @@ fn reads_return_whole_batches_within_their_limits() {
     assert_eq!(read(0, 1, 10_000, true), (0, 0, 0));
     assert_eq!(read(5, 5, 10_000, true), (0, 5, 5));
     let beyond = log.read(Offset(6), Offset(9), 1, true);
-    assert!(matches!(beyond, Err(ReadError::OffsetOutOfRange { log_end: Offset(5), .. })));
+    assert_matches!(beyond, Err(ReadError::OffsetOutOfRange { log_end: Offset(5), .. }));
     log.delete_records_before(Offset(2)).unwrap();
     assert!(log.read(Offset(1), Offset(5), 1, true).is_err());
 }
@@ -184,7 +186,7 @@ fn a_follower_keeps_the_leaders_offsets_and_refuses_old_ones() {
     assert_eq!(to.epochs(), from.epochs());
     let again = from.read(Offset(5), Offset(99), 100, true).unwrap().read().unwrap();
     let refused = to.append_as_follower(again, LeaderEpoch(3));
-    assert!(matches!(refused, Err(AppendError::UnexpectedOffset { first: Offset(5), .. })));
+    assert_matches!(refused, Err(AppendError::UnexpectedOffset { first: Offset(5), .. }));
     // A gap, as after a compaction, is valid.
     let options = BatchOptions {
         base_offset: Offset(50),
@@ -215,7 +217,7 @@ fn a_repeated_batch_returns_its_original_offsets() {
     assert_eq!(log.log_end_offset(), Offset(7));
     let gap = append(&mut log, produced(5, 0, 9, &["x"]));
     let Err(AppendError::Producer(error)) = gap else { panic!("{gap:?}") };
-    assert!(matches!(error, ProducerError::OutOfOrderSequence { sequence: 9, last: 6, .. }));
+    assert_matches!(error, ProducerError::OutOfOrderSequence { sequence: 9, last: 6, .. });
     log.close_clean().unwrap();
     drop(log);
     // The snapshot contains the last batch of each producer.
@@ -245,10 +247,7 @@ fn aborted_transactions_are_returned_to_readers() {
         validate::validate(&built(options, START, &["t"]), AppendOrigin::Client, &rules, START);
     let unverified =
         log.append_plan(data.unwrap(), LeaderEpoch(0), &ProducerContext::of(AppendOrigin::Client));
-    assert!(matches!(
-        unverified,
-        Err(AppendError::Producer(ProducerError::InvalidTxnState { .. }))
-    ));
+    assert_matches!(unverified, Err(AppendError::Producer(ProducerError::InvalidTxnState { .. })));
     let context = ProducerContext {
         verification_required: false,
         ..ProducerContext::of(AppendOrigin::Client)
@@ -387,10 +386,10 @@ fn an_append_to_a_full_disk_is_undone() {
             }
         }
         assert!(failed);
-        assert!(matches!(
+        assert_matches!(
             append(&mut log, batch(&["x"])),
             Err(AppendError::Log(LogError::Offline { .. }))
-        ));
+        );
         bench.disk.repair();
         log.health().repaired();
         fill(&mut log, 40);
@@ -489,7 +488,7 @@ fn a_log_with_another_topic_id_is_refused() {
     let text = bench.disk.bytes(&bench.path("partition.metadata"));
     assert_eq!(text, b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAD6A");
     let options = LogOptions { topic_id: Some(TopicId::from_u128(1001)), ..bench.options() };
-    assert!(matches!(bench.open_with(options), Err(LogError::InconsistentTopicId { .. })));
+    assert_matches!(bench.open_with(options), Err(LogError::InconsistentTopicId { .. }));
 }
 
 #[test]
@@ -498,9 +497,9 @@ fn a_closed_log_refuses_operations() {
     let (mut log, _) = bench.open();
     fill(&mut log, 3);
     log.retire();
-    assert!(matches!(
+    assert_matches!(
         append(&mut log, batch(&["x"])),
         Err(AppendError::Log(LogError::Retired { .. }))
-    ));
+    );
     assert!(log.read(Offset(0), Offset(3), 10, true).is_err());
 }

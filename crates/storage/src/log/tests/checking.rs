@@ -1,5 +1,6 @@
 //! Checks and repairs: every flipped bit is found or harmless, and sound logs raise no alarm.
 
+use std::assert_matches;
 use std::cell::RefCell;
 
 use ottla_system::sys::memory_disk::Fault;
@@ -190,8 +191,7 @@ fn a_bit_in_a_segment_costs_only_its_batch_until_the_repair() {
         for header in headers(&sound) {
             let read = log.read(header.base_offset, log.log_end_offset(), 1 << 20, true);
             if damage.offsets.contains(&header.base_offset) {
-                assert!(
-                    matches!(read, Err(ReadError::Log(error)) if error.is_under_repair()),
+                assert_matches!(read, Err(ReadError::Log(error)) if error.is_under_repair(),
                     "{what}"
                 );
             } else {

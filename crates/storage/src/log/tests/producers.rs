@@ -1,5 +1,7 @@
 //! Producers of one partition: sequences, epochs, transactions and markers.
 
+use std::assert_matches;
+
 use ottla_records::batch::{Attributes, BatchHeader, MAGIC_V2, TimestampType};
 use ottla_records::compression::Codec;
 use ottla_records::control::EndTransactionMarker;
@@ -389,7 +391,7 @@ fn a_fenced_producer_does_not_delay_the_next_one() {
     let mut producers = run(&[(txn(PID, 1, 0, 0), "ok")]);
     let (old, now) = (ProducerEpoch(0), Timestamp(0));
     let refused = producers.begin_verification(PID, old, 0, LIVE, false, now);
-    assert!(matches!(refused, Err(ProducerError::InvalidProducerEpoch { .. })));
+    assert_matches!(refused, Err(ProducerError::InvalidProducerEpoch { .. }));
     let client = ProducerContext::of(AppendOrigin::Client);
     assert_eq!(append(&mut producers, &txn(PID, 1, 1, 1), &client), "ok");
 }
@@ -420,7 +422,7 @@ fn sequences_continue_within_one_append() {
     let producers = Producers::default();
     let client = by(AppendOrigin::Client);
     let good = [data(PID, 0, 0, 0, 2), data(OTHER, 0, 0, 2, 1), data(PID, 0, 2, 3, 1)];
-    assert!(matches!(producers.prepare(&good, &client), Ok(Prepared::Update(_))));
+    assert_matches!(producers.prepare(&good, &client), Ok(Prepared::Update(_)));
     let marked = [txn(PID, 0, 0, 0), marker(PID, 0, 1, 0), txn(PID, 0, 1, 2)];
     let Ok(Prepared::Update(update)) = producers.prepare(&marked, &by(AppendOrigin::Replication))
     else {

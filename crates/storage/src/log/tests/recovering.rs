@@ -1,5 +1,7 @@
 //! Opening a log after a clean or unclean shutdown.
 
+use std::assert_matches;
+
 use ottla_system::sys::disk::{Disk as _, Open};
 
 use super::*;
@@ -279,7 +281,7 @@ fn a_damaged_snapshot_is_ignored() {
         let (mut log, _) = bench.open_clean();
         assert!(append(&mut log, produced(5, 0, 39, &["some value"])).unwrap().duplicate);
         let gap = append(&mut log, produced(5, 0, 50, &["some value"]));
-        assert!(matches!(gap, Err(AppendError::Producer(_))));
+        assert_matches!(gap, Err(AppendError::Producer(_)));
         log.close_clean().unwrap();
     }
 }

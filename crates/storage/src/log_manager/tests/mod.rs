@@ -14,6 +14,7 @@ mod power;
 mod set_aside;
 mod windows;
 
+use std::assert_matches;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -177,7 +178,7 @@ fn a_log_in_a_missing_directory_is_not_replaced() {
     let (store, _) = site.loaded();
     let gone = DirectoryId::from_u128(0xdead);
     let open = |place| store.open_log(&name(0), TOPIC, small(), place).map(drop);
-    assert!(matches!(open(DirectoryChoice::Require(gone)), Err(LogError::Offline { .. })));
+    assert_matches!(open(DirectoryChoice::Require(gone)), Err(LogError::Offline { .. }));
     assert_eq!(store.directory_of(&name(0)), None);
     let b = store.directories()[1].id();
     open(DirectoryChoice::Require(b)).unwrap();
@@ -519,7 +520,7 @@ fn a_power_failure_during_shutdown_loses_no_synced_records() {
 fn directories_in_use_or_of_another_cluster_are_refused() {
     let site = Site::new(&["/a", "/b"]);
     let store = site.open().unwrap();
-    assert!(matches!(site.open(), Err(StoreError::Locked(path)) if path == Path::new("/a")));
+    assert_matches!(site.open(), Err(StoreError::Locked(path)) if path == Path::new("/a"));
     drop(store);
     let refused = |site: &Site| match site.open() {
         Err(StoreError::Identity { path, .. }) => path,
@@ -543,11 +544,11 @@ fn directories_in_use_or_of_another_cluster_are_refused() {
     assert_eq!(refused(&site), b);
     site.disk.remove_dir_all(Path::new("/b/__cluster_metadata-0")).unwrap();
     site.disk.remove_file(Path::new("/b/meta.properties")).unwrap();
-    assert!(matches!(site.open(), Err(StoreError::NotFormatted(path)) if path == b));
+    assert_matches!(site.open(), Err(StoreError::NotFormatted(path)) if path == b);
     // The same for a missing directory.
     let a = Path::new("/a");
     site.disk.remove_dir_all(a).unwrap();
-    assert!(matches!(site.open(), Err(StoreError::NotFormatted(path)) if path == a));
+    assert_matches!(site.open(), Err(StoreError::NotFormatted(path)) if path == a);
 }
 
 #[test]
@@ -570,11 +571,11 @@ fn unknown_and_duplicate_directories_stop_the_start() {
     site.disk.create_dir_all(Path::new("/a/lost+found")).unwrap();
     load(&site).unwrap();
     site.disk.create_dir_all(Path::new("/a/my-backup")).unwrap();
-    assert!(matches!(load(&site), Err(StoreError::UnknownDirectory(_))));
+    assert_matches!(load(&site), Err(StoreError::UnknownDirectory(_)));
     site.disk.remove_dir_all(Path::new("/a/my-backup")).unwrap();
     site.disk.create_dir_all(Path::new("/a/t-0")).unwrap();
     site.disk.create_dir_all(Path::new("/b/t-0")).unwrap();
-    assert!(matches!(load(&site), Err(StoreError::Duplicate(..))));
+    assert_matches!(load(&site), Err(StoreError::Duplicate(..)));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Moves of logs to another directory: the swap, and a crash at each of its steps.
 
+use std::assert_matches;
+
 use super::*;
 use crate::log_manager::FutureLog;
 
@@ -270,7 +272,7 @@ fn two_logs_of_one_partition_stop_the_start() {
     let store = site.open().unwrap();
     let elsewhere = Some(uuid::Uuid::from_u128(500));
     let loaded = store.load(&|_| small(), &|_, found| found, &|_| elsewhere);
-    assert!(matches!(loaded, Err(StoreError::Duplicate(..))));
+    assert_matches!(loaded, Err(StoreError::Duplicate(..)));
 }
 
 #[test]

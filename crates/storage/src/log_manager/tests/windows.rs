@@ -1,5 +1,7 @@
 //! Logs under Windows' rules: files that stay held, kills, and data from other systems.
 
+use std::assert_matches;
+
 use ottla_system::sys::disk::replace_file;
 use ottla_system::sys::memory_disk::WindowsRules;
 use ottla_system::sys::windows_disk::is_unlinked;
@@ -68,7 +70,7 @@ fn a_topic_is_deleted_and_created_again_whichever_file_stays_held() {
         let _ = store.delete(&[name(0)], Order::TopicDeleted);
         let open = || store.open_log(&name(0), TopicId::from_u128(9999), small(), ANYWHERE);
         let log = open().unwrap_or_else(|error| {
-            assert!(matches!(error, LogError::NameTaken { .. }), "{file:?}: {error}");
+            assert_matches!(error, LogError::NameTaken { .. }, "{file:?}: {error}");
             rules.pass(HOUR);
             store.run_removals();
             assert!(portable::is_name_freed(&store), "{file:?}");

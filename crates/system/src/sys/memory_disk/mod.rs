@@ -435,7 +435,7 @@ impl Volume {
             self.directories.keys().filter(|at| at.starts_with(from)).cloned().collect();
         for old in moved {
             let rest = old.strip_prefix(from).map_err(|_| io::ErrorKind::NotFound)?;
-            let new = if rest.as_os_str().is_empty() { to.to_owned() } else { to.join(rest) };
+            let new = if rest.is_empty() { to.to_owned() } else { to.join(rest) };
             if let Some(directory) = self.directories.remove(&old) {
                 self.directories.insert(new, directory);
             }
@@ -451,7 +451,7 @@ fn normal(path: &Path) -> PathBuf {
 fn split(path: &Path) -> io::Result<(PathBuf, String)> {
     let path = normal(path);
     let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_string_lossy().into_owned();
-    Ok((path.parent().map(Path::to_owned).unwrap_or_default(), name))
+    Ok((path.parent().map_or_default(Path::to_owned), name))
 }
 
 impl Disk for MemoryDisk {

@@ -1,5 +1,7 @@
 //! The results of Unix over Windows' rules.
 
+use std::assert_matches;
+
 use super::*;
 use crate::sys::disk::replace_file;
 use crate::sys::memory_disk::{Fault, MemoryDisk, WindowsRules};
@@ -49,7 +51,7 @@ fn a_kill_at_any_step_of_a_replacement_leaves_the_old_or_the_new_file() {
         if replace_file(&*disk, path, b"new").is_ok() {
             return assert_eq!(memory.bytes(path), b"new");
         }
-        assert!(matches!(&memory.bytes(path)[..], b"old" | b"new"));
+        assert_matches!(&memory.bytes(path)[..], b"old" | b"new");
     }
     panic!("the file is never replaced");
 }

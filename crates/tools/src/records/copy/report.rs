@@ -167,7 +167,7 @@ impl Report<'_> {
                  If you mean it, add --allow same-topic"
             ),
             CopyError::Refused(place, Refusal { problem, reason }) => {
-                let place = place.map_or_else(String::new, |it| format!("At {}: ", self.place(it)));
+                let place = place.map_or_default(|it| format!("At {}: ", self.place(it)));
                 format!("{place}{reason}. {}", self.way_out(problem))
             }
             CopyError::ProtectedSubject(subject) => format!(

@@ -2,6 +2,7 @@
 
 mod kafka_loader;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -300,7 +301,7 @@ fn a_refused_change_of_kind_leaves_the_group_as_it_was() {
     rig.ask(consumer_heartbeat("a", -1));
     let out = rig.decide(classic_join());
     let mut instead = rig.machine.refused(rig.now, out, Refusal::Unavailable);
-    assert!(matches!(instead.answers.pop(), Some((_, Answer::Join(it))) if it.error == error));
+    assert_matches!(instead.answers.pop(), Some((_, Answer::Join(it))) if it.error == error);
     assert_eq!(rig.state(), (Some(Kind::Consumer), Some(7)));
 }
 

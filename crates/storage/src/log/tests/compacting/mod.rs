@@ -3,6 +3,7 @@
 mod followers;
 mod repairs;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use ottla_records::batch_builder::BatchOptions;
@@ -493,7 +494,7 @@ fn a_tombstone_expires_only_while_all_replicas_have_it() {
         log.marks().set_replicated_end(Offset::ZERO);
         log.replace_segments(&job, new, old)
     });
-    assert!(matches!(done, Err(CleaningError::GivenUp)), "{done:?}");
+    assert_matches!(done, Err(CleaningError::GivenUp), "{done:?}");
     assert_eq!(contents(&log).len(), 1);
 }
 
@@ -511,7 +512,7 @@ fn a_truncation_during_compaction_cancels_it() {
         log.truncate_to(cut, Order::LeaderDiverges).unwrap();
         log.replace_segments(&job, new, old)
     });
-    assert!(matches!(done, Err(CleaningError::GivenUp)), "{done:?}");
+    assert_matches!(done, Err(CleaningError::GivenUp), "{done:?}");
     assert_eq!(contents(&log), before);
     assert!(!bench.names().iter().any(|name| name.contains("cleaned")), "{:?}", bench.names());
     // The same after the log is deleted or the cleaner is stopped. With a damaged batch, nothing
@@ -520,13 +521,13 @@ fn a_truncation_during_compaction_cancels_it() {
     roll(&mut log);
     for steps in [1, 5, 40] {
         let stopped = compact_with(&bench, &mut log, &LIMITS, &mut Steps(steps));
-        assert!(matches!(stopped, Err(CleaningError::GivenUp)));
+        assert_matches!(stopped, Err(CleaningError::GivenUp));
         assert!(!bench.names().iter().any(|name| name.contains("cleaned")));
     }
     let base = log.segments().find(|segment| segment.size() > 150).unwrap().base();
     bench.disk.tamper(&bench.path(&format!("{:020}.log", base.0)), |bytes| bytes[70] ^= 1);
     let damaged = compact_with(&bench, &mut log, &LIMITS, &mut Steps(u64::MAX));
-    assert!(matches!(damaged, Err(CleaningError::Damaged(_))), "{damaged:?}");
+    assert_matches!(damaged, Err(CleaningError::Damaged(_)), "{damaged:?}");
     assert!(log.health().is_online());
     log.retire();
     assert!(!job.is_of(&log));
@@ -545,7 +546,7 @@ fn disabling_compaction_cancels_it() {
         log.set_config(Arc::new(LogConfig { cleanup_policy, ..LogConfig::clone(log.config()) }));
         log.replace_segments(&job, new, old)
     });
-    assert!(matches!(done, Err(CleaningError::GivenUp)), "{done:?}");
+    assert_matches!(done, Err(CleaningError::GivenUp), "{done:?}");
     assert_eq!(contents(&log), before);
 }
 
