@@ -256,6 +256,24 @@ def a_replay_writes_only_what_its_preview_has_promised(visit: Visit) -> None:
     same(visit.broker.run("consume promised-copy -e").stdout, "before\n")
 
 
+def each_preview_of_a_replay_counts_what_is_committed_by_then(visit: Visit) -> None:
+    visit.broker.run("topics create recounted-copy")
+    visit.broker.run("produce recounted", "before")
+    with closing(Client(Messages(software.jars(*software.KAFKA_COORDINATES)), visit.broker.address)) as client:
+        producer = begin_transaction(client, "recounted", "meanwhile")
+        visit.broker.run("produce recounted", "behind")
+        visit.go("topics/recounted", "behind")
+        visit.use("Resend all")
+        visit.see("2 records match. Enter a topic.")
+        succeed(client, "EndTxn", Committed=True, **producer)
+    until("the commit", lambda: visit.broker.run("consume recounted --count").stdout == "4\n")
+    visit.fill(name="recounted-copy")
+    visit.see("4 records will be written to recounted-copy")
+    refute("Left out", visit.browser.text())
+    visit.confirm()
+    visit.see("Wrote 4 records to recounted-copy.")
+
+
 def see_a_held_request(page: Page, binary: Path, control: str, address: str) -> None:
     rule = json.dumps({"api": "ApiVersions", "effect": "hold", "client_id": "held"}).encode()
     urllib.request.urlopen(urllib.request.Request(f"{control}/faults/rules", rule, {"Content-Type": "application/json"}), timeout=60).close()
@@ -637,7 +655,7 @@ STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_
          the_focus_stays_among_rows_that_begin_alike, a_topic_has_nothing_of_its_predecessor, an_open_record_follows_the_right_to_write,
          only_settings_that_can_change_offer_it, a_broker_that_is_gone_is_not_waited_for, a_live_tail_follows_a_transaction_to_its_end,
          a_topic_has_no_writers_and_refusals_from_before_its_creation, a_group_has_nothing_of_its_predecessor, a_mark_does_not_wait_for_an_earlier_transaction,
-         a_replay_writes_only_what_its_preview_has_promised,
+         a_replay_writes_only_what_its_preview_has_promised, each_preview_of_a_replay_counts_what_is_committed_by_then,
          a_long_list_says_that_its_topic_was_compacted, a_hint_ends_with_the_state_that_it_describes, records_appear_when_the_right_is_granted,
          records_are_decoded_once_their_schema_is_registered, a_filter_misses_no_record_while_the_registry_fails]
 

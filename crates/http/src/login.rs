@@ -198,7 +198,6 @@ impl Failures {
 
 #[cfg(test)]
 mod tests {
-    use std::assert_matches;
     use std::net::Ipv4Addr;
 
     use ottla_system::testing::fuzz::fuzz;
@@ -227,7 +226,7 @@ mod tests {
     fn a_password_may_have_colons_and_a_user_none() {
         let header = format!("bAsic {}", STANDARD.encode("zoë:a:b"));
         let parsed = Credentials::parse(header.as_bytes());
-        assert_matches!(parsed, Some(Credentials::Password(a, b)) if a == "zoë" && b == "a:b");
+        assert!(matches!(parsed, Some(Credentials::Password(a, b)) if a == "zoë" && b == "a:b"));
         fuzz(500, &[header.into(), "Bearer a.b.".into()], |bytes| {
             let parsed = Credentials::parse(bytes);
             assert!(!matches!(parsed, Some(Credentials::Password(user, _)) if user.contains(':')));

@@ -25,7 +25,7 @@ export async function exportRecords(topic, selected, listed) {
   dialog('Export all matching records', {
     fields: [describeSelection(query), select('format', 'Format', [['jsonl', 'JSON lines'], ['csv', 'CSV']])],
     preview: async ({ format }, _, task) => {
-      matches ??= await countMatches(ranges, query, task);
+      matches = await countMatches(ranges, query, task, matches);
       return [
         element('p', {}, element('b', {}, count(matches.total, 'record')), ' will be exported, in the order of their partitions and offsets.',
           matches.uncommitted > 0 && ' An open transaction that commits before the export can add to them.'),

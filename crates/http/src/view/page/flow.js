@@ -39,7 +39,7 @@ export async function flow(_, query) {
       selection.kind !== 'client' && anchor(link(`${selection.kind}s`, selection.name), `Open the ${selection.kind}`),
       button('Show all', () => location.assign(link('flow'))),
     ] }),
-    bar(search('Search clients, topics or groups', filter), small('Records per second, over the last 30 s. Click a box to see only its connections.',
+    bar(search('Search clients, topics or groups', filter), small('Records per second, over the last 30 s. For a group, they are those that it commits, or skips by a reset. Click a box to see only its connections.',
       history.omitted_flows > 0 && ` Left out: ${count(history.omitted_flows, 'quiet flow')}.`), uncounted(history)),
     edges.length ? diagram(edges, all, selection) : empty(filter ? `Nothing matches “${filter}”.` : 'No recent traffic.',
       'A client appears a few seconds after it has written a record, and a group after it has joined or committed.'),
@@ -71,7 +71,7 @@ function flowTable(edges, query) {
       ['Client or group', 'name', 'short', one => one.reads ? anchor(link('groups', one.name), one.name) : one.name],
       ['Action', 'reads', '', one => one.reads ? 'reads' : 'writes'],
       ['Topic', 'topic', '', one => anchor(link('topics', one.topic), one.topic)],
-      ['Records / s', 'rate', 'number wide', one => rate(one.rate)],
+      ['Written or committed / s', 'rate', 'number wide', one => rate(one.rate)],
       ['Lag', 'lag', 'number', one => one.reads && [lagOf([one]), one.gone > 0 && ' ', goneBadge(one.gone)]],
     ], rows, null, ['id']),
     rows.length < edges.length && bar(small(`${rows.length} of ${count(edges.length, 'flow')}`), !query.more && button('Show more', () => setQuery({ more: true }))),
@@ -169,7 +169,7 @@ function diagram(edges, all, selection) {
     const bend = x(left + 1) - BOX.distance / 2;
     const d = `M${x(left) + BOX.width} ${from}C${bend} ${from} ${bend} ${to} ${x(left + 1)} ${to}`;
     return element('path', { class: !records && 'idle', 'stroke-width': 1.5 + 7 * Math.sqrt(records / busiest), d },
-      element('title', {}, `${name} ${reads ? 'reads' : 'writes'} ${topic}: ${rate(records)} / s`));
+      element('title', {}, `${name} ${reads ? 'reads' : 'writes'} ${topic}: ${rate(records)} ${reads ? 'committed ' : ''}/ s`));
   }
 
   /** @type {(box: Box) => Element} */

@@ -121,7 +121,7 @@ export async function sendAllAgain(topic, selected) {
     ],
     preview: async (_, shown, task) => {
       const isFirst = !matches;
-      matches ??= await countMatches(ranges, query, task);
+      matches = await countMatches(ranges, query, task, matches);
       const homes = homesOf(matches, topic);
       // Only the count has seen all records, so no topic is proposed before it.
       if (isFirst && !field.value && homes.length === 1 && homes[0][0] !== topic) {

@@ -50,8 +50,10 @@ export async function walk(ranges, signal, step) {
   }
 }
 
-/** @type {(ranges: OffsetRange[], query: Query, task: Task) => Promise<Matches>} */
-export async function countMatches(ranges, query, { signal, progress }) {
+// The count of an earlier preview still holds, unless a transaction can have committed since.
+/** @type {(ranges: OffsetRange[], query: Query, task: Task, earlier?: Matches) => Promise<Matches>} */
+export async function countMatches(ranges, query, { signal, progress }, earlier) {
+  if (earlier?.uncommitted === 0) return earlier;
   /** @type {Matches} */
   const matches = { ranges: [], total: 0, uncommitted: 0, origins: [] };
   const offsets = sum(ranges, range => range.end - range.start);
