@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::schemas::Registry;
-use crate::tools::{Tools, finish, ottla};
+use crate::tools::{Tools, finish, ottla, until};
 
 #[test]
 fn a_dry_run_prints_the_steps_and_changes_nothing() {
@@ -139,4 +139,26 @@ fn a_verb_asks_only_for_the_topics_that_it_names() {
                   hits() { $o faults rules | awk 'NR == 2 { print $2 }'; }
                   hits; $o topics list >&2; hits";
     assert_eq!(crate::defaults::Project::new().run("", script).0, "Topic: a\nTopic: b\n0\n1\n");
+}
+
+#[test]
+fn a_topic_that_the_user_may_not_describe_does_not_count_as_missing() {
+    let tools = Tools::start(&[
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
+    tools.out("topics create private");
+    tools.out("acls --add --allow-principal User:other --topic private");
+    until(&|| !tools.out("topics list").contains("private"));
+    for line in [
+        "describe private",
+        "delete private --if-exists",
+        "empty private --if-exists",
+        "delete --topic private|gone --if-exists",
+    ] {
+        tools
+            .run(&format!("topics {line}"), "")
+            .fails(1, "Not authorized to access topic 'private'");
+    }
+    tools.out("topics delete gone --if-exists");
 }

@@ -1,6 +1,6 @@
 //! Selects the topics that `ottla topics` and `kafka-topics` act on, and lists them.
 
-use ottla_client::{Client, ClientError};
+use ottla_client::Client;
 use ottla_operations::topics::is_internal;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -48,18 +48,23 @@ impl Selection<'_> {
             return self.matching_as_in_kafka(client);
         }
         let pattern = self.pattern.map(TopicPattern::new).transpose()?;
-        let mut topics = self.candidates(client)?;
+        // A cluster can have so many topics that listing them takes longer than the command's own work.
+        let mut topics =
+            if self.names.is_empty() { client.topics()? } else { named(client, self.names)? };
         let mut pattern =
             pattern.map(|it| it.among(topics.iter().filter_map(|topic| topic.name.as_deref())));
         if let Some(pattern) = pattern.as_mut().filter(|_| self.purpose == Purpose::Change)
-            && let Some(name) = pattern.remove_missing_names().first()
-            && !self.may_be_missing
+            && let missing @ [name, ..] = &pattern.remove_missing_names()[..]
         {
-            let mut text = format!("Topic '{name}' does not exist.");
-            if name.contains('.') {
-                text += &format!(" To let its dots match any character, write '({name})'.");
+            // The list of all topics leaves out those that the user may not describe.
+            named(client, missing)?;
+            if !self.may_be_missing {
+                let mut text = format!("Topic '{name}' does not exist.");
+                if name.contains('.') {
+                    text += &format!(" To let its dots match any character, write '({name})'.");
+                }
+                return Err(Failure::Message(text));
             }
-            return Err(Failure::Message(text));
         }
         topics.retain(|topic| {
             let name = topic.name.as_deref().unwrap_or_default();
@@ -70,25 +75,6 @@ impl Selection<'_> {
             };
             fits && !(self.excludes_internal && is_internal(name, topic.is_internal))
         });
-        Ok(topics)
-    }
-
-    /// Returns the named topics that exist, or all topics if none is named. A cluster can have so many
-    /// that listing them takes longer than the command's own work.
-    fn candidates(&self, client: &mut Client) -> Result<Vec<MetadataResponseTopic>, ClientError> {
-        if self.names.is_empty() {
-            return client.topics();
-        }
-        let names = Vec::from_iter(SortedSet::from_iter(self.names.iter().map(String::as_str)));
-        let mut topics = client.retry(|client| client.metadata(Some(&names)))?.topics;
-        // The list of all topics would leave these out.
-        let unlisted = [
-            ErrorCode::UnknownTopicOrPartition,
-            ErrorCode::InvalidTopicException,
-            ErrorCode::TopicAuthorizationFailed,
-        ];
-        topics.retain(|topic| unlisted.iter().all(|error| topic.error_code != error.code()));
-        topics.order_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
 
@@ -154,6 +140,23 @@ impl Selection<'_> {
             _ => Some(partitions),
         }
     }
+}
+
+/// Returns those of these topics that exist. A topic that the user may not describe is an error, because it may exist.
+fn named(client: &mut Client, names: &[String]) -> Result<Vec<MetadataResponseTopic>, Failure> {
+    let names = Vec::from_iter(SortedSet::from_iter(names.iter().map(String::as_str)));
+    let mut topics = client.retry(|client| client.metadata(Some(&names)))?.topics;
+    topics.order_by(|a, b| a.name.cmp(&b.name));
+    let denied = ErrorCode::TopicAuthorizationFailed.code();
+    if let Some(topic) = topics.iter().find(|topic| topic.error_code == denied) {
+        let name = topic.name.as_deref().unwrap_or_default();
+        return Err(Failure::Message(format!(
+            "Not authorized to access topic '{name}'. You need an ACL that allows Describe on it."
+        )));
+    }
+    let missing = [ErrorCode::UnknownTopicOrPartition, ErrorCode::InvalidTopicException];
+    topics.retain(|topic| missing.iter().all(|error| topic.error_code != error.code()));
+    Ok(topics)
 }
 
 /// Prints the topics as JSON, as a table for a person, or else as one name per line.
