@@ -57,11 +57,14 @@ def serving(command: Sequence[object], log: Path) -> Iterator[dict[str, Any]]:
         yield json.loads(line)
 
 
-def write_topics(folder: Path, topics: dict[str, int], records: int, size: int = 20) -> Path:
-    """Topics with these numbers of partitions, so many records in each partition, and a group for each topic."""
-    write_folder(folder, {"topics.txt": "".join(f"{name}:{count}\n" for name, count in topics.items()),
+def write_topics(folder: Path, topics: dict[str, int], records: int, size: int = 20, keys: int = 0) -> Path:
+    """Topics with these numbers of partitions, so many records in each partition, and a group for each topic.
+    With `keys`, the topics are compacted, and each partition has so many keys."""
+    policy = ":1:compact" if keys else ""
+    write_folder(folder, {"topics.txt": "".join(f"{name}:{count}{policy}\n" for name, count in topics.items()),
                           "offsets.csv": "".join(f"of-{name},{name},0,1\n" for name in topics)})
     for name, count in topics.items():
-        lines = (f'{{"partition": {it % count}, "value": "{it:0{size}}"}}\n' for it in range(count * records))
+        starts = [f'"partition": {it % count}' + (f', "key": "k{it}"' if keys else "") for it in range(count * max(keys, 1))]
+        lines = (f'{{{starts[it % len(starts)]}, "value": "{it:0{size}}"}}\n' for it in range(count * records))
         write_folder(folder, {f"records/{name}.jsonl": "".join(lines)})
     return folder
