@@ -454,6 +454,8 @@ def records_appear_when_the_right_is_granted(visit: Visit) -> None:
         allow("READ")
         page.expect(VALUES, ["v"])
         refute("lacks the right", page.browser.text())
+        page.use("Consumers")
+        page.see("Only the groups that you may describe are listed.")
 
 
 def names_that_cannot_work_are_refused(visit: Visit) -> None:

@@ -128,6 +128,9 @@ def an_upload_keeps_timestamps_unless_they_expire(visit: Visit) -> None:
     visit.confirm("with the current time")
     visit.expect("dialog", [])
     same(read(visit, "brief")[0]["timestamp"] > records[0]["timestamp"], True)
+    visit.broker.run("topics create punctual --config message.timestamp.before.max.ms=60000")
+    upload(visit, "punctual", [{"value": "now"}, *records])
+    visit.see("Nothing was written: in line 2, its timestamp is out of the range")
 
 
 def copies_do_not_split_keys(visit: Visit) -> None:

@@ -109,9 +109,9 @@ pub fn overview(source: &Source<'_>) -> Overview {
     }
 }
 
-/// True if a replica is not in sync.
+/// True if a replica is not in sync. As in `ottla status`, a partition without a leader is only offline.
 pub fn is_under_replicated(partition: &PartitionRegistration) -> bool {
-    partition.isr.len() < partition.replicas.len()
+    partition.leader.is_some() && partition.isr.len() < partition.replicas.len()
 }
 
 fn describe(broker: &BrokerRegistration, leads: usize, with_listeners: bool) -> Broker {

@@ -244,7 +244,9 @@ impl Findings {
         }
         let refusal = Refusal { problem, reason: reason() };
         // The broker would refuse these, whatever the user says.
-        if !self.collects || matches!(problem, Problem::NoKey | Problem::TooLarge) {
+        let is_certain =
+            matches!(problem, Problem::NoKey | Problem::TooLarge | Problem::TimestampOutOfRange);
+        if !self.collects || is_certain {
             return Err(WriteError::Refused(refusal));
         }
         if self.refusals.len() < MAX_FINDINGS && !self.refusals.contains(&refusal) {

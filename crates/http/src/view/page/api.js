@@ -72,3 +72,7 @@ export const getHistory = query => session.overview?.counters ? get('history', q
 
 /** @type {(error: Error) => Promise<undefined>} */
 export const ifMissing = error => error.status === 404 ? undefined : Promise.reject(error);
+
+// An empty list must say this, because the broker leaves out the rest in silence.
+/** @type {(what: string) => string | false} */
+export const onlyPermitted = what => session.overview.authorizer && `Only the ${what} that you may describe are listed.`;

@@ -1,6 +1,6 @@
 // Who talks to whom: clients, the topics that they write, and the groups that read them.
 import { encoded, link, setQuery } from './address.js';
-import { getHistory, session } from './api.js';
+import { getHistory, onlyPermitted, session } from './api.js';
 import { goneBadge, goneText, hints, lagSum, uncounted } from './charts.js';
 import { anchor, bar, button, element, empty, heading, small, visible } from './elements.js';
 import { shortened } from './names.js';
@@ -41,7 +41,7 @@ export async function flow(_, query) {
     ] }),
     bar(search('Search clients, topics or groups', filter), small('Records per second, over the last 30 s. For a group, they are those that it commits, or skips by a reset. Click a box to see only its connections.',
       history.omitted_flows > 0 && ` Left out: ${count(history.omitted_flows, 'quiet flow')}.`), uncounted(history)),
-    edges.length ? diagram(edges, all, selection) : empty(filter ? `Nothing matches “${filter}”.` : 'No recent traffic.',
+    edges.length ? diagram(edges, all, selection) : empty(filter ? `Nothing matches “${filter}”.` : 'No recent traffic.', onlyPermitted('topics and groups'),
       'A client appears a few seconds after it has written a record, and a group after it has joined or committed.'),
     sharedBoxes(edges),
     hints(history, Infinity),

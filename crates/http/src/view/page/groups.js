@@ -1,6 +1,6 @@
 // The list of groups, the page of one, and the reset of its offsets.
 import { link } from './address.js';
-import { get, getHistory, getOnce, post, session, topicNames } from './api.js';
+import { get, getHistory, getOnce, onlyPermitted, post, topicNames } from './api.js';
 import { charts, goneBadge, hints, lagSum } from './charts.js';
 import { action, dialog } from './dialogs.js';
 import { anchor, badge, element, empty, facts, heading, input, select, small, suggestions, tabs } from './elements.js';
@@ -50,7 +50,7 @@ export const groupColumns = [
 /** @type {Page} */
 export async function groups() {
   const [history, rows] = await Promise.all([getHistory(), list('groups', groupColumns,
-    empty('No groups yet.', session.overview.authorizer && 'Only the groups that you may describe are listed.',
+    empty('No groups yet.', onlyPermitted('groups'),
       ['A group appears when a consumer joins it: ', element('code', {}, 'ottla consume greetings --group readers')]))]);
   return [heading('Groups'), hints(history && { hints: history.hints.filter(one => one.group) }), ...rows];
 }
@@ -105,7 +105,7 @@ function offsetTable(name, { type, members, partitions }, obstacle) {
     ['Lag', 'lag', 'number', partitionLag],
     obstacle ? ['Consumer', 'reader', 'wide'] : ['', null, 'actions wide', one => action('Reset', () => reset(name, partitions, one))],
   ], partitions.map(one => ({ ...one, reader: one.readers > 1 ? count(one.readers, 'member') : clients.get(one.member) })),
-  empty('No offsets yet.', 'The group has no commit and no assigned partition, so its topics are not known.', !obstacle && 'A reset sets where it begins in a topic.'),
+  empty('No offsets yet.', onlyPermitted('topics') || 'The group has no commit and no assigned partition, so its topics are not known.', !obstacle && 'A reset sets where it begins in a topic.'),
   ['topic', 'index']);
 }
 

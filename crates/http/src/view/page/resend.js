@@ -147,7 +147,8 @@ export async function sendAllAgain(topic, selected) {
         task.progress(`Checking the records for ${name}.`, total, matches.total);
       });
       task.signal.throwIfAborted();
-      previewed = committed ?? [];
+      if (!total) throw new Error('The matching records are behind a transaction that is still open, or have been deleted meanwhile.');
+      previewed = committed;
       shown.total = String(total);
       shown.anyway = String(doubts.size > 0);
       return [

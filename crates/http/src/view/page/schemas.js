@@ -1,6 +1,6 @@
 // Subjects, their versions, and the differences between two.
 import { link, setQuery } from './address.js';
-import { get, getOnce, post, session } from './api.js';
+import { get, getOnce, onlyPermitted, post, session } from './api.js';
 import { action, dialog, opener } from './dialogs.js';
 import { anchor, area, bar, element, empty, facts, heading, input, problem, quiet, select, tabs } from './elements.js';
 import { coloured, indented } from './fields.js';
@@ -30,7 +30,7 @@ export async function subjects() {
     ['Format', 'format', '', one => one.problem ? quiet(one.problem) : formatName(one.format)],
     ['Latest version', 'version', 'number'],
     ['Schema id', 'id', 'number wide', one => one.id ?? '–'],
-  ]), empty('No subjects yet.', 'A serializer registers its schema with its first record. You can also do that here.', register()))];
+  ]), empty('No subjects yet.', onlyPermitted('subjects of topics'), 'A serializer registers its schema with its first record. You can also do that here.', register()))];
 }
 
 /** @type {Page} */

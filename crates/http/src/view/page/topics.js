@@ -1,6 +1,6 @@
 // The list of topics, and the page of one.
 import { link, setQuery, tabLink } from './address.js';
-import { get, getHistory, session } from './api.js';
+import { get, getHistory, onlyPermitted, session } from './api.js';
 import { charts, hints, partialSum } from './charts.js';
 import { action, planDialog } from './dialogs.js';
 import { anchor, area, badge, element, empty, facts, heading, input, problem, select, small, tabs } from './elements.js';
@@ -28,7 +28,7 @@ export async function topics(_, { internal }) {
     ['Replicas', 'replicas', 'number wide'],
     ['Offsets', 'records', 'number', one => partialSum(one.records, one.unknownRecords)],
     ['Size', 'size', 'number', one => partialSum(one.size, one.unknownSizes, size)],
-  ]), empty('No topics yet.', session.overview.authorizer && 'Only the topics that you may describe are listed.',
+  ]), empty('No topics yet.', onlyPermitted('topics'),
     ['Create one here, or write a first record: ', element('code', {}, 'echo hello | ottla produce greetings')], create()), {
     more: { internal, 'hide-schemas': !internal },
     controls: element('label', { class: 'check' }, element('input', {
@@ -70,7 +70,7 @@ export async function topic([name, tab, partition, offset], query) {
     record: () => [oneRecord(name, { id, partitions, internal }, partition, offset, query)],
     partitions: () => [partitionTable(name, partitions), ...tiers(partitions.filter(one => one.tiers)), small(`Topic id ${id}`)],
     consumers: () => [
-      table('groups', groupColumns, readers.groups, empty('No group reads this topic.', 'A group appears here when it has joined or committed an offset.')),
+      table('groups', groupColumns, readers.groups, empty('No groups for this topic.', onlyPermitted('groups'), 'A group appears here when it has joined or committed an offset.')),
       readers.unsearched > 0 && problem(`Not searched: ${count(readers.unsearched, 'more group')}.`),
     ],
     settings: () => settingsTable('topic', name, settings, query),
