@@ -58,6 +58,8 @@ class Service:
     must_fail: Sequence[str] = ()
     # Whether these faults expose the bug depends on the moment at which they strike. All others must pass.
     may_fail: Sequence[str] = ()
+    # The rows with these names must say only "ok".
+    plain_rows: Sequence[str] = ()
     not_applicable: Sequence[str] = ()
     # A pattern for the reason why it cannot be judged.
     reason: str = ""
@@ -189,7 +191,7 @@ SERVICES = {
     "attempts": Service(node("counting.js", "attempts"), PASS, counting("attempts"), only=["killed-before-commit"]),
     "accepted": Service(node("logged_failure.js"), PASS, ["--accept", "write-refused"], must_fail=["write-refused"], only=["acks", "write-refused"]),
     "no-keys": calling("no-keys", PASS, only=["killed-after-step"], gaps="repeated without an idempotency key"),
-    "pg-outbox": producer(software.python(OUTBOX / "outbox.py", *PSYCOPG), PASS),
+    "pg-outbox": producer(software.python(OUTBOX / "outbox.py", *PSYCOPG), PASS, plain_rows=["killed after COMMIT #2", "cut after COMMIT #2"]),
     "pg-parks": producer(shop("parks"), PASS, "--parked", psql("SELECT event FROM outbox WHERE is_parked"), "--settle", "15s"),
     "pg-leases": producer(with_pg("leases.js"), PASS),
     "pg-notified": producer(with_pg("notified.js"), PASS),

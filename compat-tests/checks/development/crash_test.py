@@ -55,6 +55,8 @@ def mistakes(service: Service, faults: Sequence[str], outcome: Outcome) -> Itera
     failed = "\n".join(f"{row['name']}: {row['summary']}" for row in reported if row["result"] in FAILURES)
     if not re.search(service.rows, failed):
         yield f"{service.rows!r} is not in the failed rows:\n{failed}"
+    if blamed := [row["name"] for row in reported if row["name"] in service.plain_rows and row["summary"] != "ok"]:
+        yield f"these rows show what another step has caused: {blamed}"
     if not re.search(service.gaps, gaps := ", ".join(outcome.report["not_covered"])):
         yield f"{service.gaps!r} is not in what is not covered: {gaps}"
     if service.must_fail and not outcome.page:

@@ -37,6 +37,8 @@ pub struct Difference {
     pub wrong_totals: Vec<String>,
     /// True if a total may be wrong, but may also be the id of the latest request.
     pub has_unclear_total: bool,
+    /// Two fields have both named a result's row without faults, but now only the first one does.
+    pub rival_fields: Option<[String; 2]>,
 }
 
 impl Difference {

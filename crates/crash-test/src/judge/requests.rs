@@ -5,7 +5,7 @@
 
 use ottla_types::{Sort as _, SortedMap, SortedSet};
 
-use super::item::{Fields, Item};
+use super::item::{Fields, Item, name_of};
 use super::unowned::{Change, Unowned};
 use super::{Context, Difference, Expectation, Expected, Mode, Results, Rules, Source};
 
@@ -298,12 +298,18 @@ impl Expectation {
     pub fn compare_run(&self, sample: &Sample, rules: Rules) -> Difference {
         let results = self.with_calls_together(&sample.results);
         let Some(model) = &self.model else { return self.compare(&results, rules) };
-        // A wrong link leaves results without their requests, and cannot make a missing one appear.
-        let each = model
-            .readings
+        // The serial numbers of two tables drift apart in a correct service too, so the best reading counts.
+        let judged = |links| (self.compare_requests(model, links, &results, sample, rules), links);
+        let mut each = Vec::from_iter(model.readings.iter().map(Vec::as_slice).map(judged));
+        each.order_by_key(|it| it.0.failures());
+        let (mut best, links) = each.remove(0);
+        let mut others = each
             .iter()
-            .map(|it| self.compare_requests(model, it, &results, sample, rules));
-        each.min_by_key(Difference::failures).unwrap_or_default()
+            .filter(|it| it.0.failures() > best.failures())
+            .flat_map(|it| links.iter().zip(it.1));
+        let rivals = others.find(|(own, other)| own.from != other.from);
+        best.rival_fields = rivals.map(|(own, other)| [own, other].map(|it| name_of(&it.from.1)));
+        best
     }
 
     fn compare_requests(
@@ -553,6 +559,14 @@ mod tests {
             let sample = numbered(FIRST + 40, &[WHOLE, fate, WHOLE]);
             assert_eq!(Outcome::of(&learned.compare_run(&sample, Rules::default())), outcome);
         }
+        let rivals = |fates| {
+            learned.compare_run(&numbered(FIRST + 40, fates), Rules::default()).rival_fields
+        };
+        assert_eq!(rivals(&[WHOLE; 3]), None);
+        assert_eq!(
+            rivals(&[WHOLE, (false, false, 0), WHOLE]),
+            Some(["order", "event"].map(String::from))
+        );
     }
 
     #[test]

@@ -176,7 +176,11 @@ impl Report {
         let accepted = self.findings.iter().filter(|it| it.is_accepted && !it.outcome.is_fine());
         let accepted = ids(accepted);
         let mut gaps = self.gaps.clone();
-        gaps.extend(self.findings.iter().flat_map(|it| it.gaps.iter().cloned()));
+        for gap in self.findings.iter().flat_map(|it| &it.gaps) {
+            if !gaps.contains(gap) {
+                gaps.push(gap.clone());
+            }
+        }
         if self.findings.iter().any(|it| it.difference.has_allowed_repeated_call()) {
             gaps.push(
                 "the calls that were repeated without an idempotency key (--exactly-once)"

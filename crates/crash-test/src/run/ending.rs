@@ -83,6 +83,9 @@ impl Run<'_> {
         if difference.has_unclear_total {
             gaps.push(format!("a total that equals the latest id ({})", fault.id));
         }
+        if let Some([used, other]) = &difference.rival_fields {
+            gaps.push(format!("{other} as the id of a row ({used} fits better)"));
+        }
         let mut finding = Finding {
             outcome,
             difference,

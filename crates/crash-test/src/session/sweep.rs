@@ -32,14 +32,17 @@ impl Session<'_> {
                         Finding::not_applicable(trial.fault, "the step was never reached"),
                     )
                 }),
-                [earlier @ .., last] if earlier.is_empty() || is_last_to_blame => {
-                    findings.extend(earlier.iter().map(passed).chain([named(last, finding)]));
-                }
-                // A repeated call passes, but its row must show it.
-                _ if finding.outcome.is_fine()
-                    && !finding.difference.has_allowed_repeated_call() =>
+                [only] => findings.push(named(only, finding)),
+                // The run's duplicates belong to no single step. A repeated call passes, but its row must show it.
+                [earlier @ .., last]
+                    if finding.outcome.is_fine()
+                        && !finding.difference.has_allowed_repeated_call() =>
                 {
-                    findings.extend(done.iter().map(passed));
+                    let last = Finding { gaps: finding.gaps, ..passed(last) };
+                    findings.extend(earlier.iter().map(passed).chain([last]));
+                }
+                [earlier @ .., last] if is_last_to_blame && !finding.outcome.is_fine() => {
+                    findings.extend(earlier.iter().map(passed).chain([named(last, finding)]));
                 }
                 _ => findings.extend(self.repeat_singly(
                     Trial { steps: done, name: &name, ..trial },
