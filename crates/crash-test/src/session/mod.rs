@@ -205,20 +205,19 @@ impl Session<'_> {
                 as u32;
         let (start, mut done) = (self.timer.now(), 0);
         for (fault, obstacle) in faults.iter().zip(obstacles) {
-            let findings = if let Some(reason) = obstacle {
-                vec![Finding::not_applicable(fault, reason)]
+            if let Some(reason) = obstacle {
+                self.add(Finding::not_applicable(fault, reason), print);
             } else if let Action::Check(check) = fault.action {
-                vec![checks::judge(fault, check, &self.profile, Some(&expectation))]
+                self.add(checks::judge(fault, check, &self.profile, Some(&expectation)), print);
             } else {
-                let begun = self.timer.now();
-                let mut findings = self.run_fault(fault, &expectation, (done + 1, total), usual)?;
+                let (begun, first) = (self.timer.now(), self.report.findings.len());
+                self.run_fault(fault, &expectation, (done + 1, total), usual, print)?;
+                let findings = &mut self.report.findings[first..];
                 let time = self.timer.since(begun) / findings.len().max(1) as u32;
                 findings.iter_mut().for_each(|it| it.time = time);
                 done += 1;
                 usual = self.timer.since(start) / done;
-                findings
-            };
-            findings.into_iter().for_each(|it| self.add(it, print));
+            }
         }
         Ok(())
     }
@@ -266,14 +265,15 @@ impl Session<'_> {
         Ok((expectation, self.timer.since(start)))
     }
 
-    /// `usual` is the time that a fault is expected to take.
+    /// Adds the findings of a fault. `usual` is the time that a fault is expected to take.
     fn run_fault(
         &mut self,
         fault: &'static Fault,
         expectation: &Expectation,
         (number, total): (u32, u32),
         usual: Duration,
-    ) -> Result<Vec<Finding>, Error> {
+        print: &mut dyn FnMut(&str),
+    ) -> Result<(), Error> {
         let (timer, start) = (self.timer.clone(), self.timer.now());
         let progress = || {
             let left = usual * (total - number) + usual.saturating_sub(timer.since(start));
@@ -293,6 +293,7 @@ impl Session<'_> {
             return self.sweep(
                 Trial { steps: &strike.steps(&self.profile.steps, &names), ..trial },
                 strike,
+                print,
             );
         }
         let inputs = Vec::from_iter(self.input.topics().into_iter().map(str::to_owned));
@@ -311,7 +312,11 @@ impl Session<'_> {
                 _ => self.attempt(trial)?,
             });
         }
-        Ok(vec![findings.into_iter().reduce(Finding::merged).unwrap_or_else(|| Finding::of(fault))])
+        self.add(
+            findings.into_iter().reduce(Finding::merged).unwrap_or_else(|| Finding::of(fault)),
+            print,
+        );
+        Ok(())
     }
 
     /// Repeats a run that has passed only with a gap, because the service was faster than its kill.
