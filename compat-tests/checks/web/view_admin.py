@@ -182,7 +182,7 @@ def the_names_of_an_acl_are_trimmed(visit: Visit) -> None:
         wait("that bob may write", lambda: post(page.address, "produce", "bob:b", name="orders", value="v")[0] == 200)
 
 
-def a_chart_leaves_out_hidden_topics(visit: Visit) -> None:
+def charts_and_previews_allow_for_hidden_topics(visit: Visit) -> None:
     with secured_broker(visit) as page:
         for resource, name in ("CLUSTER", "kafka-cluster"), ("GROUP", "g"), ("TOPIC", "open"):
             post(page.address, "create-acl", ADMIN, principal="User:bob", host="*", permission="ALLOW", operation="DESCRIBE", resource=resource,
@@ -202,6 +202,16 @@ def a_chart_leaves_out_hidden_topics(visit: Visit) -> None:
         page.see("Lag 43 peak 43")
         log_in(page, "groups/g", "bob:b")
         page.see("Lag 3 Type", "Lag 3 peak 3 ")
+        for operation, resource, name in ("READ", "TOPIC", "open"), ("WRITE", "TOPIC", "open"), ("DELETE", "GROUP", "g"):
+            post(page.address, "create-acl", ADMIN, principal="User:bob", host="*", permission="ALLOW", operation=operation, resource=resource,
+                 pattern="LITERAL", name=name)
+        log_in(page, "groups/g", "bob:b")
+        page.use("Delete")
+        page.see("Delete the group g with its offsets.")
+        log_in(page, "topics/open", "bob:b")
+        page.use("Resend all")
+        page.fill(name="open ")
+        page.see("3 records will be written to open,", "not checked against them")
 
 
 def an_unknown_setting_is_refused(visit: Visit) -> None:
@@ -409,7 +419,7 @@ def an_external_registry_hangs(visit: Visit) -> None:
 STEPS = [a_reset_previews_again_if_the_offsets_have_changed, a_lag_says_which_records_are_gone, a_referenced_schema_is_refused_in_the_preview,
          a_double_press_confirms_nothing, a_dialog_does_not_replace_what_another_client_has_changed,
          a_new_user_gets_an_enabled_mechanism, a_new_password_replaces_all_credentials,
-         an_acl_that_cannot_match_is_refused, the_names_of_an_acl_are_trimmed, a_chart_leaves_out_hidden_topics, an_unknown_setting_is_refused,
+         an_acl_that_cannot_match_is_refused, the_names_of_an_acl_are_trimmed, charts_and_previews_allow_for_hidden_topics, an_unknown_setting_is_refused,
          a_static_setting_cannot_be_emptied, a_read_only_setting_has_no_edit_button, an_untouched_secret_is_kept, enter_saves_a_setting_at_once,
          unlimited_fits_a_32_bit_setting, settings_are_readable_on_a_phone, an_older_schema_is_not_registered_again, offsets_are_not_called_records,
          flow_names_client_id, faults_cover_the_whole_cluster, the_requests_of_a_rule_can_be_found, schemas_return_with_the_broker,

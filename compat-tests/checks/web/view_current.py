@@ -362,6 +362,7 @@ def a_lost_response_causes_no_duplicate(visit: Visit) -> None:
     visit.browser.run(f"void (window.real = fetch.bind(window), window.fetch = {lose})")
     visit.use("Produce")
     visit.fill(value="v")
+    refute("Write anyway", visit.browser.text())
     visit.confirm()
     visit.see("the write may have happened", "1 record.")
     visit.browser.run("void (window.fetch = real)")

@@ -362,10 +362,14 @@ pub fn delete(source: &mut Source<'_>, form: &Deletion) -> Result<Value, Refusal
         will_run: !form.check,
         is_visible: &source.visible_topics(),
     };
-    let plan = delete::Plan::new(&mut source.client, &deletion)?;
+    let mut plan = delete::Plan::new(&mut source.client, &deletion)?;
     let partitions = plan.groups.first().and_then(|it| it.partitions);
     if form.partitions.is_some_and(|shown| partitions > Some(shown)) {
         return Err(Refusal::stale("The group's offsets"));
+    }
+    // The offsets in topics that the user cannot see are deleted too, so their number would mislead.
+    if !source.image.topics.values().all(|it| source.may_describe_topic(&it.name)) {
+        plan.groups.iter_mut().for_each(|it| it.partitions = None);
     }
     let response = json!({ "steps": plan.steps(), "partitions": partitions });
     let mut kept = if form.check { plan.kept } else { plan.run(&mut source.client).kept };

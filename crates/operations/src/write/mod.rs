@@ -285,6 +285,9 @@ impl<'p> WritePlan<'p> {
             let reason = || format!("the record has no key, and {} is compacted", self.topic.name);
             self.findings.refuse(Problem::NoKey, reason)?;
         }
+        if self.options.collects_refusals && self.topic.hides_configs(producer)? {
+            self.findings.choose(Choice::UnreadConfigs);
+        }
         self.check_size(producer, &record)?;
         if let Some(timestamp) = self.timestamp(input).filter(|_| !self.topic.is_new) {
             self.check_timestamp(producer, timestamp)?;

@@ -35,6 +35,8 @@ pub enum Choice {
     UnknownType(Part, String),
     /// The registry has refused to show the topic's subjects, for this reason.
     UncheckedSubjects(String),
+    /// The user may not read the topic's configs, so the broker may refuse what a preview has accepted.
+    UnreadConfigs,
     /// This many more tombstones were written where a deleted key still had a value.
     MoreTombstones(usize),
     /// The user may not read the topic, so it was not searched for the deleted keys.
@@ -88,6 +90,7 @@ impl fmt::Display for Choice {
             Self::UncheckedSubjects(reason) => {
                 format!("The records were not compared with the topic's subjects: {reason}")
             }
+            Self::UnreadConfigs => "You may not read the topic's configs, so the records were not checked against them.".into(),
             Self::MoreTombstones(count) => {
                 let plural = if *count == 1 { "" } else { "s" };
                 format!("Added {count} tombstone{plural} where a key still had a value.")

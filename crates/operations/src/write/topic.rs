@@ -331,6 +331,11 @@ impl Topic {
         Ok(self.configs(producer)?.is_compacted != Some(false))
     }
 
+    /// Returns true if the topic exists, and the broker does not show its configs.
+    pub fn hides_configs(&mut self, producer: &mut Producer) -> Result<bool> {
+        Ok(self.is_open && self.configs(producer)?.is_compacted.is_none())
+    }
+
     pub fn max_message_bytes(&mut self, producer: &mut Producer) -> Result<usize> {
         if self.is_new { Ok(usize::MAX) } else { Ok(self.configs(producer)?.max_message_bytes) }
     }

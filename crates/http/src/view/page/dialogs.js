@@ -112,7 +112,7 @@ export function dialog(title, { fields = [], preview, isImmediate, confirm, isDe
   /** @type {(delay: number) => void} */
   function changed(delay) {
     for (const label of form.querySelectorAll('label')) {
-      if (label.when) label.control.toggleAttribute('disabled', label.hidden = !label.when(values()));
+      if (label.isShown) label.control.toggleAttribute('disabled', label.hidden = !label.isShown(values()));
     }
     failure.replaceChildren();
     if (!preview || form.ariaBusy) return;

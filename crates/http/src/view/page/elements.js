@@ -112,7 +112,7 @@ export const empty = (title, ...advice) => element('div', { class: 'card empty' 
 // A field with its label. With `when`, a dialog shows it only while that holds for the values.
 /** @type {(label: string, field: HTMLElement, options: FieldOptions) => HTMLElement} */
 const labelled = (label, field, { when, wide }) =>
-  Object.assign(element('label', { class: wide && 'whole' }, small(label), field), { when });
+  Object.assign(element('label', { class: wide && 'whole' }, small(label), field), { isShown: when });
 
 /** @type {(name: string, label: string, options?: FieldOptions) => HTMLElement} */
 export const input = (name, label, { when, wide, ...more } = {}) =>

@@ -118,7 +118,7 @@ const memberTable = ({ type, epochs, members }) => table('members', [
   [type === 'Streams' ? 'Tasks' : 'Partitions', 'partitions', '', one => [
     one.assignment.map(line => element('div', {}, line)), one.target && small(`changing to ${one.target.join('; ') || 'none'}`),
   ]],
-], members, empty('No members.', 'No consumer of this group is running.'), ['id']);
+], members, empty('No members.', 'A consumer that assigns partitions to itself can commit offsets without being a member.'), ['id']);
 
 /** @type {(history: Minutes) => Content} */
 const rebalances = history => table('rebalances', [[`Time in ${ZONE}`, 'at', 'line', one => time(one.at)], ['Event', 'text', 'long']],
@@ -171,7 +171,7 @@ async function reset(name, partitions, chosen) {
       input('offset', 'Offset', { type: 'number', min: 0, ...only('offset') }),
       input('time', `Time in ${ZONE}`, { type: 'datetime-local', step: 1, max: LAST_TIME, ...only('time') }),
       input('shift', 'Shift by (negative goes back)', { type: 'number', placeholder: '-10', ...only('shift') }),
-      select('nearest', 'Outside a partition', [['false', 'Refuse the reset'], ['true', 'Use its start or end']], { when: ({ to }) => !['earliest', 'latest'].includes(to) }),
+      select('nearest', 'Outside a partition', [['false', 'Refuse a likely mistake'], ['true', 'Use its start or end']], { when: ({ to }) => !['earliest', 'latest'].includes(to) }),
     ],
     preview: async (values, shown) => {
       const { partitions: moves, notes } = await getOnce('reset-offsets', asked(values));

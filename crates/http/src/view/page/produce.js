@@ -84,7 +84,7 @@ function sampleButton(topic, ownSubject) {
   }, { 'aria-label': label });
   /** @type {(values: Values) => unknown} */
   const when = ({ mode, subject }) => mode !== 'tombstone' && (subject || ownSubject || schemaFiles(topic).schema);
-  return Object.assign(element('label', { class: 'sample' }, insert), { when });
+  return Object.assign(element('label', { class: 'sample' }, insert), { isShown: when });
 }
 
 // The Protobuf messages of a topic's newest records. A user who may only write learns none.

@@ -128,7 +128,7 @@ export async function sendAllAgain(topic, selected) {
         field.value = homes[0][0];
         if (document.activeElement === field) field.select();
       }
-      const name = field.value;
+      const name = field.value.trim();
       if (!name) throw new Error(`${count(matches.total, 'record matches', 'records match')}. Enter a topic. ${homes.length > 1 ? describeHomes(homes) : ''}`);
       /** @type {Set<string>} */
       const doubts = new Set();
@@ -149,6 +149,7 @@ export async function sendAllAgain(topic, selected) {
       task.signal.throwIfAborted();
       if (!total) throw new Error('The matching records are behind a transaction that is still open, or have been deleted meanwhile.');
       previewed = committed;
+      shown.name = name;
       shown.total = String(total);
       shown.anyway = String(doubts.size > 0);
       return [
@@ -162,7 +163,7 @@ export async function sendAllAgain(topic, selected) {
     },
     confirm: 'Send',
     // A stop waits for the request in flight, so that the count is exact.
-    send: ({ name }, { total, anyway }, task) => withProgress(name, Number(total), task, wrote => copySteps({ ...query, name, anyway }, previewed, task.signal, step => {
+    send: (_, { name, total, anyway }, task) => withProgress(name, Number(total), task, wrote => copySteps({ ...query, name, anyway }, previewed, task.signal, step => {
       wrote(step.count, describeRest(step.rest));
       checkStep(step);
     })),

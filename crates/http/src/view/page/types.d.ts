@@ -17,7 +17,8 @@ type Dialog = {
 type PlanDialog = Pick<Dialog, 'fields' | 'confirm' | 'isDestructive'> & { request: (values: Values) => Query; note?: string; done: (values: Values) => string };
 
 interface Node { isKept?: boolean }
-interface HTMLLabelElement { when?: FieldOptions['when'] }
+// Browsers have a method `when` on each element.
+interface HTMLLabelElement { isShown?: FieldOptions['when'] }
 interface Error { status?: number }
 
 type Overview = {

@@ -103,7 +103,7 @@ export async function upload(name) {
         values.format === 'avro' && !hasSchema(values) && element('p', {}, 'Without a schema, the records are written as JSON.'),
         doubts.size > 0 && subjects['own-value'] && values.format === 'records' && element('p', {}, 'If the values are JSON, choose “Records to encode”, and enter the subject.'),
         element('p', {}, element('b', {}, count(total, 'record')),
-          ` will be written, with ${values.restamp === 'false' ? 'their own timestamps if they have any' : 'the current time'}. `, [...choices, 'The first:'].join(' ')),
+          ` will be written${values.restamp === 'false' ? '' : ', with the current time'}. `, [...choices, 'The first:'].join(' ')),
         element('pre', { class: 'card code' }, first),
       ];
     },
