@@ -390,6 +390,31 @@ def a_write_is_in_doubt_only_if_it_can_be_stored(visit: Visit) -> None:
         visit.browser.open("about:blank")
 
 
+def a_topic_names_the_brokers_with_their_own_defaults(visit: Visit) -> None:
+    binary = software.ottla()
+    with tempfile.TemporaryDirectory() as directory, serving([binary, "cluster", "--temporary"], Path(directory, "log")) as ready:
+        first = ready["nodes"][0]
+        page = Page(visit.browser, f"http://{first['http']}")
+        tool(binary, "topics", "create", "uneven", "--replica-assignment", "1,2", "-b", first["address"])
+        for broker in "23":
+            tool(binary, "configs", "--alter", "--broker", broker, "--add-config", "log.retention.ms=10000", "-b", first["address"])
+        page.go("topics/uneven", "than those shown here: broker 2 has its own log.retention.ms.")
+        tool(binary, "topics", "alter", "uneven", "--config", "retention.ms=1h", "-b", first["address"])
+        wait("the end of the warning", lambda: "has its own" not in page.browser.text())
+        visit.browser.open("about:blank")
+
+
+def produce_reports_the_brokers_count(visit: Visit) -> None:
+    visit.broker.run("topics create lined")
+    visit.go("topics/lined", "No records")
+    visit.use("Produce")
+    visit.fill(mode="lines")
+    visit.browser.run("void (document.querySelector('dialog [name=value]').value = 'a\\n\\ufeff\\n \\nb')")
+    visit.confirm()
+    visit.see("Wrote 3 records.")
+    same(visit.broker.run("consume lined --count").stdout, "3\n")
+
+
 def a_preview_refuses_records_without_a_key_for_a_compacted_topic(visit: Visit) -> None:
     visit.broker.run("topics create table --config cleanup.policy=compact")
     visit.broker.run("produce keyless", "v\n")
@@ -659,6 +684,7 @@ STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_
          only_settings_that_can_change_offer_it, a_broker_that_is_gone_is_not_waited_for, a_live_tail_follows_a_transaction_to_its_end,
          a_topic_has_no_writers_and_refusals_from_before_its_creation, a_group_has_nothing_of_its_predecessor, a_mark_does_not_wait_for_an_earlier_transaction,
          a_replay_writes_only_what_its_preview_has_promised, each_preview_of_a_replay_counts_what_is_committed_by_then,
+         a_topic_names_the_brokers_with_their_own_defaults, produce_reports_the_brokers_count,
          a_long_list_says_that_its_topic_was_compacted, a_hint_ends_with_the_state_that_it_describes, records_appear_when_the_right_is_granted,
          records_are_decoded_once_their_schema_is_registered, a_filter_misses_no_record_while_the_registry_fails]
 

@@ -5,10 +5,11 @@ use ottla_config::ignored::of_stored;
 use ottla_config::{Scope, keys};
 use ottla_handlers::is_store;
 use ottla_metadata::cluster::features::ELR_VERSION;
+use ottla_metadata::cluster::{ConfigResource, Topic};
 use ottla_operations::configs::{self, ConfigPlan, Resource};
 use ottla_operations::topics::AlterPlan;
 use ottla_operations::typed::trimmed;
-use ottla_types::Sort as _;
+use ottla_types::{Sort as _, SortedSet};
 use serde::{Deserialize, Serialize};
 
 use super::brokers::require_running;
@@ -52,6 +53,27 @@ pub fn list(source: &mut Source<'_>, resource: &Resource) -> Result<Vec<Setting>
     }));
     settings.order_by_key(|setting| setting.origin == DEFAULT);
     Ok(settings)
+}
+
+/// Returns the brokers' own dynamic settings that stand in for a setting of this topic, each with its broker. A list
+/// of the topic's settings has the defaults of only one broker.
+pub fn broker_defaults(source: &Source<'_>, topic: &Topic) -> Vec<(i32, &'static str)> {
+    let has = |resource: ConfigResource, key: &str| {
+        source.image.configs.get(&resource).is_some_and(|it| it.contains_key(key))
+    };
+    let replicas = SortedSet::from_iter(topic.partitions.iter().flat_map(|it| &it.replicas));
+    let node = source.broker.parts.config.current();
+    let inherited = node
+        .table()
+        .of(Scope::Topic)
+        .filter(|key| !has(ConfigResource::topic(&*topic.name), key.name));
+    let pairs = inherited
+        .flat_map(|key| &key.synonyms)
+        .flat_map(|key| replicas.iter().map(|id| (**id, *key)));
+    pairs
+        .filter(|(id, key)| has(ConfigResource::broker(*id), key))
+        .map(|(id, key)| (id.0, key))
+        .collect()
 }
 
 /// Returns true if a single broker takes no value at all under this name.

@@ -177,6 +177,8 @@ pub struct Description {
     partition_count: usize,
     partitions: Vec<Partition>,
     settings: Vec<Setting>,
+    /// These brokers have their own value for a default of the topic.
+    broker_defaults: Vec<(i32, &'static str)>,
     /// True if the web UI refuses to change this topic.
     internal: bool,
 }
@@ -202,6 +204,10 @@ pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, R
         true => settings::list(source, &Resource::Topic(topic.name.to_string()))?,
         false => Vec::new(),
     };
+    let broker_defaults = match source.image.brokers.len() > 1 && !settings.is_empty() {
+        true => settings::broker_defaults(source, &topic),
+        false => Vec::new(),
+    };
     let sizes = sizes(source, &[&topic]);
     let ends = Ends::of(source, partitions(&topic))?;
     let mut tiers = tiers::of(source, &topic)?.into_iter();
@@ -219,5 +225,12 @@ pub fn describe(source: &mut Source<'_>, query: &Query) -> Result<Description, R
     });
     let internal = is_internal(source, &topic.name);
     let (id, partition_count) = (uuid_text(topic.id), topic.partitions.len());
-    Ok(Description { id, partition_count, partitions: described.collect(), settings, internal })
+    Ok(Description {
+        id,
+        partition_count,
+        partitions: described.collect(),
+        settings,
+        broker_defaults,
+        internal,
+    })
 }

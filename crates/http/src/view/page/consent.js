@@ -21,8 +21,8 @@ export const consentTo = doubts => doubts.size > 0 && [
 ];
 
 // For a dialog that learns of doubts when it sends. The tick counts only for the records that it was asked for.
-// `write` returns the sentences in which the broker says what it has chosen.
-/** @type {() => { field: HTMLElement, write: (fields: Query) => Promise<string[]> }} */
+// `write` returns the number of records, and the sentences in which the broker says what it has chosen.
+/** @type {() => { field: HTMLElement, write: (fields: Query) => Promise<Partial<Step & Uploaded>> }} */
 export function recordWriter() {
   const field = Object.assign(checkbox(false), { hidden: true });
   const box = field.querySelector('input');
@@ -34,7 +34,7 @@ export function recordWriter() {
     if (records !== last.records) last = { records };
     if (last.risk && !isTicked) throw last.risk;
     try {
-      return (await post('produce', { ...fields, anyway: isTicked && last.isDoubted })).choices;
+      return await post('produce', { ...fields, anyway: isTicked && last.isDoubted });
     } catch (error) {
       last.isDoubted ||= error.status === DOUBTED;
       const isUnsure = isUnanswered(error) || error.status === UNCONFIRMED;

@@ -137,11 +137,11 @@ export async function produce(name, partitions) {
     ],
     confirm: 'Produce',
     send: async ({ mode, ...values }) => {
-      const choices = await writer.write({ name, ...values, ...usedFiles(name, { mode, ...values }, isUsed), lines: mode === 'lines' });
+      const { count: written, choices } = await writer.write({ name, ...values, ...usedFiles(name, { mode, ...values }, isUsed), lines: mode === 'lines' });
       // A subject whose field was hidden still counts for the next record. So does the mode of the value that a tombstone has hidden.
       drafts.set(name, { ...drafts.get(name), ...values, ...(mode !== 'tombstone' && { mode }) });
       reloadRecords();
-      return [`Wrote ${count(mode === 'lines' ? values.value.split('\n').filter(one => one.trim()).length : 1, 'record')}.`, ...choices].join(' ');
+      return [`Wrote ${count(mode === 'lines' ? written : 1, 'record')}.`, ...choices].join(' ');
     },
   });
 }
@@ -215,7 +215,7 @@ export async function sendAgain(topic, record) {
       const all = isEdited(values, 'headers') ? [...headerLines(headers), ...jsonHeaders(others)] : jsonHeaders(record.headers);
       if (isEdited(values, 'value') && !value) throw new Error('Enter a value. “Produce” can write a tombstone.');
       const fields = { key: part('key', key, rest['key-subject']), value: part('value', value, rest.subject), headers: all, partition: isEdited(values, 'key') ? null : record.partition };
-      const choices = await writer.write({ ...rest, ...usedFiles(topic, values, isEdited), from: topic, record: JSON.stringify(fields) });
+      const { choices } = await writer.write({ ...rest, ...usedFiles(topic, values, isEdited), from: topic, record: JSON.stringify(fields) });
       if (rest.name === topic) reloadRecords();
       return [`Wrote 1 record to ${rest.name}.`, ...choices].join(' ');
     },
@@ -238,14 +238,14 @@ export function deleteKey(topic, { key, headers, partition }) {
       const cleanup = settings.find(one => one.name === 'cleanup.policy')?.value;
       return [
         element('p', {}, 'A tombstone for the key ', element('code', {}, line(key, '')), ` will be written to ${topic}.`),
-        cleanup && (cleanup.includes('compact') ? element('p', {}, 'Compaction will later remove the records with this key.')
+        cleanup && (cleanup.includes('compact') ? element('p', {}, 'Other partitions in which the key still has a value get one too. Compaction will later remove the records with this key.')
           : problem('The topic is not compacted, so the records with this key stay. Consumers only get the tombstone.')),
       ];
     },
     confirm: 'Write tombstone',
     isDestructive: true,
     send: async () => {
-      const choices = await writer.write(fields);
+      const { choices } = await writer.write(fields);
       reloadRecords();
       return ['Wrote the tombstone.', ...choices].join(' ');
     },

@@ -61,7 +61,7 @@ const createTopic = () => planDialog('Create a topic', 'create-topic', {
 
 /** @type {Page} */
 export async function topic([name, tab, partition, offset], query) {
-  const [{ id, partition_count: total, partitions, settings, internal }, history, readers] = await Promise.all([
+  const [{ id, partition_count: total, partitions, settings, broker_defaults: defaults, internal }, history, readers] = await Promise.all([
     get('topic', { name }), getHistory({ topic: name }), tab === 'consumers' && get('consumers', { name }),
   ]);
   /** @type {Record<string, () => Content[]>} */
@@ -94,6 +94,7 @@ export async function topic([name, tab, partition, offset], query) {
       ['Size', session.overview?.counters && partialSum(sum(partitions, one => one.size), total - sum(partitions, one => one.size != null), size)],
       ['Partitions', number(total)], ['Replicas', partitions[0].replicas.length], ['Cleanup', cleanup],
       ['Retention', cleanup?.includes('delete') ? retention(millis, bytes) : null]),
+    defaults.length > 0 && problem(`Some replicas may have other settings than those shown here: ${defaults.map(([id, key]) => `broker ${id} has its own ${key}`).join(', ')}.`),
     charts(history, 'recordsIn', 'bytesIn', 'bytesOut'),
     hints(history),
     tabs('Topic', [['Records'], ['Partitions', 'partitions'], ['Consumers', 'consumers'], ['Settings', 'settings']]

@@ -68,7 +68,7 @@ type Responses = {
   overview: Overview;
   history: Minutes;
   topics: { topics: TopicRow[] };
-  topic: { id: string; partition_count: number; partitions: Partition[]; settings: Setting[]; internal: boolean };
+  topic: { id: string; partition_count: number; partitions: Partition[]; settings: Setting[]; broker_defaults: [broker: number, key: string][]; internal: boolean };
   consumers: { groups: GroupRow[]; unsearched: number };
   group: Group;
   'reset-offsets': { partitions: { topic: string; index: number; old: number; new: number }[]; notes: string[] };
