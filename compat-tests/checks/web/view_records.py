@@ -129,7 +129,7 @@ def an_upload_keeps_timestamps_unless_they_expire(visit: Visit) -> None:
     visit.expect("dialog", [])
     same(read(visit, "brief")[0]["timestamp"] > records[0]["timestamp"], True)
     visit.broker.run("topics create punctual --config message.timestamp.before.max.ms=60000")
-    upload(visit, "punctual", [{"value": "now"}, *records])
+    upload(visit, "punctual", [records[0] | {"timestamp": int(time.time() + 60) * 1000}, *records])
     visit.see("Nothing was written: in line 2, its timestamp is out of the range")
 
 
