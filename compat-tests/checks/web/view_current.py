@@ -395,10 +395,10 @@ def a_topic_names_the_brokers_with_their_own_defaults(visit: Visit) -> None:
     with tempfile.TemporaryDirectory() as directory, serving([binary, "cluster", "--temporary"], Path(directory, "log")) as ready:
         first = ready["nodes"][0]
         page = Page(visit.browser, f"http://{first['http']}")
-        tool(binary, "topics", "create", "uneven", "--replica-assignment", "1,2", "-b", first["address"])
-        for broker in "23":
+        tool(binary, "topics", "create", "uneven", "--replica-assignment", "2", "-b", first["address"])
+        for broker in "123":
             tool(binary, "configs", "--alter", "--broker", broker, "--add-config", "log.retention.ms=10000", "-b", first["address"])
-        page.go("topics/uneven", "than those shown here: broker 2 has its own log.retention.ms.")
+        page.go("topics/uneven", "than those shown here: broker 1 has its own log.retention.ms, broker 2 has its own log.retention.ms.")
         tool(binary, "topics", "alter", "uneven", "--config", "retention.ms=1h", "-b", first["address"])
         wait("the end of the warning", lambda: "has its own" not in page.browser.text())
         visit.browser.open("about:blank")

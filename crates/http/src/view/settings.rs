@@ -56,12 +56,13 @@ pub fn list(source: &mut Source<'_>, resource: &Resource) -> Result<Vec<Setting>
 }
 
 /// Returns the brokers' own dynamic settings that stand in for a setting of this topic, each with its broker. A list
-/// of the topic's settings has the defaults of only one broker.
+/// of the topic's settings has the defaults of this broker, which need not have a replica.
 pub fn broker_defaults(source: &Source<'_>, topic: &Topic) -> Vec<(i32, &'static str)> {
     let has = |resource: ConfigResource, key: &str| {
         source.image.configs.get(&resource).is_some_and(|it| it.contains_key(key))
     };
-    let replicas = SortedSet::from_iter(topic.partitions.iter().flat_map(|it| &it.replicas));
+    let replicas = topic.partitions.iter().flat_map(|it| &it.replicas);
+    let brokers = SortedSet::from_iter(replicas.chain([&source.broker.parts.node_id]));
     let node = source.broker.parts.config.current();
     let inherited = node
         .table()
@@ -69,7 +70,7 @@ pub fn broker_defaults(source: &Source<'_>, topic: &Topic) -> Vec<(i32, &'static
         .filter(|key| !has(ConfigResource::topic(&*topic.name), key.name));
     let pairs = inherited
         .flat_map(|key| &key.synonyms)
-        .flat_map(|key| replicas.iter().map(|id| (**id, *key)));
+        .flat_map(|key| brokers.iter().map(|id| (**id, *key)));
     pairs
         .filter(|(id, key)| has(ConfigResource::broker(*id), key))
         .map(|(id, key)| (id.0, key))

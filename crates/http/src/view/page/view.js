@@ -115,6 +115,8 @@ async function show() {
 
 function showNew() {
   isNew = true;
+  trouble.page = [];
+  showTrouble();
   return show();
 }
 
