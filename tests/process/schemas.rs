@@ -1,6 +1,7 @@
 //! `ottla schemas`, and `ottla produce` and `ottla consume` with schemas.
 
-use std::net::TcpListener;
+use std::io::Write as _;
+use std::net::{TcpListener, TcpStream};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -259,4 +260,23 @@ fn what_cannot_be_decoded_is_printed_as_it_is_only_on_request() {
         registry.out(&format!("consume t -e --partial {wrong},{}", registry.url)).ends_with(ZOE)
     );
     registry.run(&format!("produce t {wrong}"), ZOE).fails(1, "cannot be used");
+}
+
+#[test]
+fn a_dry_run_knows_that_a_subject_is_read_only() {
+    let registry = Registry::start();
+    registry.run("schemas register s - -t avro", r#""int""#).ok();
+    let mut stream = TcpStream::connect(registry.url.trim_prefix("http://")).unwrap();
+    let body = r#"{"mode":"READONLY"}"#;
+    let head = "PUT /mode HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json";
+    write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+    assert!(std::io::read_to_string(stream).unwrap().ends_with(body));
+    for line in ["register s - -t avro", "compatibility s none", "delete s"] {
+        for flag in ["--dry-run", ""] {
+            registry
+                .run(&format!("schemas {line} {flag}"), r#""long""#)
+                .fails(1, "is in mode READONLY");
+        }
+    }
+    registry.run("schemas register s - -t avro --dry-run", r#""int""#).ok();
 }

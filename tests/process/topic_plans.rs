@@ -162,3 +162,11 @@ fn a_topic_that_the_user_may_not_describe_does_not_count_as_missing() {
     }
     tools.out("topics delete gone --if-exists");
 }
+
+#[test]
+fn a_dry_run_knows_that_deletion_is_disabled() {
+    let tools = Tools::start(&["delete.topic.enable=false"]);
+    tools.out("topics create kept");
+    tools.run("topics delete kept --dry-run", "").fails(1, "Topic deletion is disabled");
+    tools.run("topics delete kept", "").fails(1, "Topic deletion is disabled");
+}

@@ -12,7 +12,7 @@ use ottla_formats::schemas::{
     Loader, Registration, RegistryClient, RegistryError, SchemaFile, SchemaVersion,
 };
 use ottla_operations::schemas::delete::{self, Versions};
-use ottla_operations::schemas::{Error, register};
+use ottla_operations::schemas::{Error, register, require_writable};
 use ottla_registry::{Right, Rights as _};
 use ottla_schemas::Format;
 use ottla_types::Sort as _;
@@ -96,7 +96,9 @@ impl From<Error> for Refusal {
             Error::Invalid(_) => StatusCode::BAD_REQUEST,
             Error::Unconfirmed(_) => StatusCode::BAD_GATEWAY,
             Error::NoVersions(_) | Error::NoSuchVersion { .. } => StatusCode::NOT_FOUND,
-            Error::Incompatible { .. } | Error::Referenced { .. } => StatusCode::CONFLICT,
+            Error::Incompatible { .. } | Error::Referenced { .. } | Error::ReadOnly { .. } => {
+                StatusCode::CONFLICT
+            }
         };
         Self::new(status, error.to_string())
     }
@@ -315,6 +317,8 @@ pub fn register(source: &Source<'_>, form: &Form) -> Result<Value, Refusal> {
     let changes =
         (!plan.changed_meanings.is_empty()).then(|| plan.changed_meanings.join(". ") + ".");
     if form.check {
+        let registry = source.registry()?;
+        plan.changed_subjects.iter().try_for_each(|it| require_writable(&registry, it))?;
         let unchecked = plan.unchecked.as_ref().map(not_checked);
         let warnings = plan.schema.warnings.iter().chain(&changes).chain(&unchecked);
         return Ok(json!({ "steps": plan.steps(), "warnings": Vec::from_iter(warnings) }));
@@ -366,7 +370,9 @@ pub fn delete(source: &Source<'_>, form: &Deletion) -> Result<Value, Refusal> {
     let unchecked = plan.unchecked.as_ref().map(not_checked);
     let response =
         json!({ "steps": plan.steps(), "versions": versions, "warnings": unchecked.as_slice() });
-    if !form.check {
+    if form.check {
+        require_writable(&source.registry()?, &form.name)?;
+    } else {
         plan.run(&source.registry()?)?;
     }
     Ok(response)

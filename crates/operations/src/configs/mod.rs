@@ -7,7 +7,7 @@ mod requests;
 
 use std::fmt;
 
-use ottla_client::ClientError;
+use ottla_client::{Client, ClientError};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use ottla_types::SortedSet;
@@ -77,6 +77,17 @@ impl fmt::Display for Resource {
         };
         write!(f, "{kind} {}", self.name())
     }
+}
+
+/// Returns true if a broker has this setting with the value `false`, and the user may read it.
+pub fn is_turned_off(client: &mut Client, name: &str) -> bool {
+    let broker = client
+        .find_nodes()
+        .ok()
+        .and_then(|_| client.brokers().keys().next().map(ToString::to_string));
+    let entries =
+        broker.and_then(|id| describe(client, &[Resource::Broker(id)], false).ok()?.pop());
+    entries.iter().flatten().any(|it| *it.name == *name && it.value.as_deref() == Some("false"))
 }
 
 /// Returns true if this error means that the user may not see a topic's configs, or that the broker shows them

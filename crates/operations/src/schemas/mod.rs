@@ -13,7 +13,9 @@ pub mod delete;
 pub mod level;
 pub mod register;
 
+use ottla_formats::schemas::client::segment;
 use ottla_formats::schemas::{RegistryClient, RegistryError};
+use serde_json::Value;
 
 /// Why a subject cannot be changed.
 #[derive(Debug, thiserror::Error)]
@@ -30,6 +32,9 @@ pub enum Error {
     /// The subject lacks this version.
     #[error("The subject {subject} has no version {version}.")]
     NoSuchVersion { subject: String, version: i32 },
+    /// The subject's mode allows no change.
+    #[error("The subject {subject} is in mode {mode}.")]
+    ReadOnly { subject: String, mode: String },
     /// The registry cannot read the schema.
     #[error("{0}")]
     Invalid(String),
@@ -59,6 +64,18 @@ fn versions(registry: &RegistryClient<'_>, subject: &str) -> Result<Vec<i32>, Re
     match registry.versions(subject) {
         Err(error) if error.is_missing() => Ok(Vec::new()),
         versions => versions,
+    }
+}
+
+/// Returns an error if the subject is read-only. Only a preview needs this, because the registry refuses the change
+/// itself. Not every registry has modes, or shows them to every user, so errors are ignored.
+pub fn require_writable(registry: &RegistryClient<'_>, subject: &str) -> Result<(), Error> {
+    let found = registry.get::<Value>(&format!("/mode/{}?defaultToGlobal=true", segment(subject)?));
+    match found.unwrap_or_default()["mode"].as_str() {
+        Some(mode @ ("READONLY" | "READONLY_OVERRIDE")) => {
+            Err(Error::ReadOnly { subject: subject.to_owned(), mode: mode.to_owned() })
+        }
+        _ => Ok(()),
     }
 }
 

@@ -84,6 +84,18 @@ impl Plan for DeletePlan {
         let mut outcome = Outcome::default();
         let change = |topic, records| Change::DeleteTopic { topic: name(topic).into(), records };
         if mode == Mode::Preview {
+            if !self.topics.0.is_empty()
+                && configs::is_turned_off(
+                    &mut client.fork_with_timeout(OPTIONAL_LOOKUP_TIMEOUT),
+                    "delete.topic.enable",
+                )
+            {
+                return Err(ClientError::refused(
+                    ErrorCode::TopicDeletionDisabled,
+                    "Topic deletion is disabled.",
+                )
+                .into());
+            }
             // A topic without a leader can still be deleted.
             let offsets = self.topics.offsets(client).unwrap_or_default();
             for topic in &self.topics.0 {

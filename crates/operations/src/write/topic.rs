@@ -203,7 +203,9 @@ impl Topic {
             return Err(ClientError::from(ErrorCode::InvalidTopicException).into());
         }
         self.check_new_partition(producer, partition)?;
-        if self.is_new && creates_topics(&mut producer.client().fork()) == Some(false) {
+        if self.is_new
+            && configs::is_turned_off(&mut producer.client().fork(), "auto.create.topics.enable")
+        {
             let reason =
                 format!("Topic '{}' does not exist, and the broker creates none", self.name);
             return Err(Problem::MissingTopic(None).error(reason));
@@ -416,13 +418,4 @@ fn set_config(client: &Client, topic: &str, name: &str, value: &str) -> Result<(
 /// Returns the number of partitions that the broker would give to this new topic.
 fn default_count(client: &mut Client, topic: &str) -> Option<i32> {
     create_one(client, &NewTopic::named(topic), Mode::Preview).ok()?.partitions
-}
-
-/// Returns a broker's `auto.create.topics.enable`, if the user may read it.
-fn creates_topics(client: &mut Client) -> Option<bool> {
-    client.find_nodes().ok()?;
-    let broker = Resource::Broker(client.brokers().keys().next()?.to_string());
-    let entries = configs::describe(client, &[broker], false).ok()?.pop()?;
-    let entry = entries.iter().find(|entry| *entry.name == *"auto.create.topics.enable")?;
-    entry.value.as_deref()?.parse().ok()
 }

@@ -333,7 +333,9 @@ impl Tool for Options {
                     Some(level) => {
                         let plan = level::Plan::new(&registry, &subject, &level, new_subject)?;
                         let planned = (plan.steps(), plan.new.clone());
-                        if !change.dry_run {
+                        if change.dry_run {
+                            schemas::require_writable(&registry, &subject)?;
+                        } else {
                             plan.run(&registry)?;
                         }
                         planned
@@ -381,6 +383,9 @@ fn register(
         console.note(&format!(
             "Note: The registry accepts this schema, but it changes values. {reasons}."
         ));
+    }
+    if change.dry_run {
+        plan.changed_subjects.iter().try_for_each(|it| schemas::require_writable(registry, it))?;
     }
     note_unchecked(plan.unchecked.as_ref(), change, console);
     let outcome = (!change.dry_run).then(|| plan.run(registry)).transpose()?;

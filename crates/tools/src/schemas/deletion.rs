@@ -4,6 +4,7 @@ use clap::Args;
 use ottla_formats::escape::visible;
 use ottla_formats::schemas::{RegistryClient, RegistryError};
 use ottla_operations::schemas::delete::{self, Outcome, Plan, Versions};
+use ottla_operations::schemas::require_writable;
 
 use super::options::{Version, version};
 use crate::changes::ChangeOptions;
@@ -48,6 +49,9 @@ impl Deletion {
         let plan = Plan::new(registry, deletion)?;
         note_unchecked(plan.unchecked.as_ref(), *change, console);
         let steps = plan.steps();
+        if change.dry_run && !steps.is_empty() {
+            require_writable(registry, subject)?;
+        }
         let fields =
             vec![("subject", subject.as_str().into()), ("versions", plan.versions.clone().into())];
         let name = match plan.version {
