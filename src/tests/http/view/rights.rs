@@ -210,7 +210,7 @@ fn a_user_without_rights_can_neither_read_nor_change_anything_on_any_broker() {
         pages.ask(&["group?name=$group"], |status, body| status == 200 && !body.contains("secret")),
     );
     wrong.extend(pages.ask(&["delete-group name=$group&check=true"], |status, body| {
-        status == 200 && body.contains("has no offsets")
+        status == 200 && body.contains(r#""partitions":0"#) && body.contains("with its offsets.")
     }));
     wrong.extend(pages.ask(&["reset-offsets name=$group&to=offset&at=9"], |status, body| {
         status == 409 && body.contains("has no offsets")
