@@ -387,6 +387,12 @@ def a_write_is_in_doubt_only_if_it_can_be_stored(visit: Visit) -> None:
         page.confirm()
         page.see("Nothing was written")
         refute("Write anyway", page.browser.text())
+        tool(binary, "topics", "create", "steady", "--replica-assignment", "1", "-b", first["address"])
+        wait("the record", lambda: post(page.address, "produce", name="steady", value="v")[0] == 200)
+        page.go("topics/steady", "1 record")
+        page.use("Resend all")
+        page.fill(name="shaky")
+        page.see("At present, writes fail in 1 partition")
         visit.browser.open("about:blank")
 
 

@@ -18,6 +18,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::changes::is_internal;
+use super::overview::write_outage;
 use super::produce::{as_user, producer_settings};
 use super::records::{PATIENCE, Reader};
 use super::row::RowMaker;
@@ -65,6 +66,7 @@ pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
         seen_topic(source, &form.topic, form.topic_id.as_deref())?.partitions.len() as i32;
     let invalid = || Refusal::new(StatusCode::BAD_REQUEST, "The ranges are invalid.");
     let ranges = parse_ranges(&form.ranges, partitions).ok_or_else(invalid)?;
+    let outage = write_outage(source, &form.name);
     let mut client = source.client.fork();
     let ranges = committed_part(&mut client, &form.topic, &ranges)?;
     let bytes = if form.check { CHECKED_BYTES } else { STEP_BYTES };
@@ -98,7 +100,9 @@ pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
     // The plan of a step reads all of its records.
     let plan = CopyPlan::new(from, to, options, rows)?;
     rows.require_all_matches()?;
-    respond(plan.run(rows), &committed)
+    let mut response = respond(plan.run(rows), &committed)?;
+    response["outage"] = outage.into();
+    Ok(response)
 }
 
 fn ranges_as_json(ranges: &Ranges) -> Vec<Value> {

@@ -18,6 +18,7 @@ use ottla_security::acl::Operation;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::overview::write_outage;
 use super::produce::{Delivery, MAX_BYTES, Schemas, choices, doubts, flush, plan, producer};
 use super::upload_format::{Format, is_value, suggest};
 use super::{Refusal, Source, parsed};
@@ -79,6 +80,8 @@ struct Response {
     doubts: Vec<String>,
     /// These say how the records are placed and encoded.
     choices: Vec<String>,
+    /// A check finds that some partitions take no records at present.
+    outage: Option<String>,
     state: Option<String>,
     /// The last piece of a check has this for the requests that write.
     survey: Option<String>,
@@ -149,6 +152,7 @@ pub fn upload(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let Upload { mut plan, mut producer, mut response, empty_lines, .. } = upload;
     if form.check && matches!(result, Ok(None)) {
         plan.decide(&mut producer, true)?;
+        response.outage = write_outage(source, &topic.name);
         response.survey = Some(json!(plan.take_survey(&producer)).to_string());
     }
     (response.doubts, response.choices) = (doubts(&mut plan), choices(&mut plan));

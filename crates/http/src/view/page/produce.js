@@ -234,12 +234,13 @@ export function deleteKey(topic, { key, headers, partition }) {
   dialog('Delete this key', {
     fields: [writer.field],
     preview: async () => {
-      const [{ settings }] = await Promise.all([getOnce('topic', { name: topic }), post('produce', { ...fields, check: true })]);
+      const [{ settings }, { outage }] = await Promise.all([getOnce('topic', { name: topic }), post('produce', { ...fields, check: true })]);
       const cleanup = settings.find(one => one.name === 'cleanup.policy')?.value;
       return [
         element('p', {}, 'A tombstone for the key ', element('code', {}, line(key, '')), ` will be written to ${topic}.`),
         cleanup && (cleanup.includes('compact') ? element('p', {}, 'Other partitions in which the key still has a value get one too. Compaction will later remove the records with this key.')
           : problem('The topic is not compacted, so the records with this key stay. Consumers only get the tombstone.')),
+        outage && problem(outage),
       ];
     },
     confirm: 'Write tombstone',

@@ -135,6 +135,7 @@ export async function sendAllAgain(topic, selected) {
       /** @type {Set<string>} */
       const choices = new Set();
       let total = 0;
+      let outage = '';
       /** @type {OffsetRange[]} */
       let committed;
       task.progress(`Checking the records for ${name}.`, total, matches.total);
@@ -144,6 +145,7 @@ export async function sendAllAgain(topic, selected) {
         step.doubts.forEach(one => doubts.add(one));
         step.choices.forEach(one => choices.add(one));
         total += step.count;
+        outage = step.outage;
         task.progress(`Checking the records for ${name}.`, total, matches.total);
       });
       task.signal.throwIfAborted();
@@ -158,6 +160,7 @@ export async function sendAllAgain(topic, selected) {
         total < matches.total && problem(`Left out: ${count(matches.total - total, 'record')} behind a transaction that is still open, or deleted meanwhile.`),
         matchNotes(matches, query, partitions),
         homes.some(([home]) => home !== name && home !== topic) && problem(describeHomes(homes)),
+        outage && problem(outage),
         consentTo(doubts),
       ];
     },

@@ -54,10 +54,10 @@ type TopicRecord = {
   error: string; transaction: string; transaction_start?: number; origins?: Origin[];
 };
 type Step = { count: number; uncommitted: number; start: number; next: number; undecoded: string; failed?: number[]; may_be_stored?: boolean; reason?: string };
-type CopyStep = { count: number; committed: OffsetRange[]; rest: OffsetRange[]; choices: string[]; doubts: string[]; refused: [number, number][]; may_be_stored: boolean; reason?: string };
+type CopyStep = { count: number; outage: string | null; committed: OffsetRange[]; rest: OffsetRange[]; choices: string[]; doubts: string[]; refused: [number, number][]; may_be_stored: boolean; reason?: string };
 type OffsetRange = { partition: number; start: number; end: number; since?: number };
 type Matches = { ranges: OffsetRange[]; total: number; uncommitted: number; origins: Origin[]; undecoded?: string; condition?: string };
-type Uploaded = { format: string; state: string; read: number; first: string; doubts: string[]; choices: string[]; survey: string; stopped: string; partition: number | null };
+type Uploaded = { format: string; outage: string | null; state: string; read: number; first: string; doubts: string[]; choices: string[]; survey: string; stopped: string; partition: number | null };
 type SchemaFiles = { files: { name: string; base64: string }[]; message?: string };
 type TopicState = { id: string; partitions: Partition[]; internal: boolean };
 type RecordRow = { record: TopicRecord; node: HTMLElement; isOpen: boolean; isWhole: boolean; failure?: string; askedAt?: number };

@@ -86,6 +86,7 @@ export async function upload(name) {
       const choices = new Set();
       let total = 0;
       let first = '';
+      let outage = '';
       await sendPieces(file, { ...fieldsOf(values), check: true }, signal, (step, bytes) => {
         progress('Checking the records.', bytes, file.size);
         step.doubts.forEach(one => doubts.add(one));
@@ -93,12 +94,14 @@ export async function upload(name) {
         shown.survey = step.survey;
         first ||= step.first;
         total = step.read;
+        outage = step.outage;
       });
       signal.throwIfAborted();
       if (!total) throw new Error('The file has no records.');
       shown.total = String(total);
       shown.anyway = String(doubts.size > 0);
       return [
+        outage && problem(outage),
         consentTo(doubts),
         values.format === 'avro' && !hasSchema(values) && element('p', {}, 'Without a schema, the records are written as JSON.'),
         doubts.size > 0 && subjects['own-value'] && values.format === 'records' && element('p', {}, 'If the values are JSON, choose “Records to encode”, and enter the subject.'),
