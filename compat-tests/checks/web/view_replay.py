@@ -76,6 +76,12 @@ def one_dead_letter_returns_to_its_partition(visit: Visit) -> None:
     visit.go("topics/failed/record/0/0")
     visit.act("Resend", "It returns to partition 1.", name="payments")
     same(count(visit.broker, "payments -p 1"), 2)
+    visit.broker.run("produce hand-made -k k -H __connect.errors.topic=payments -H __connect.errors.partition=1", "v")
+    visit.go("topics/hand-made/record/0/0")
+    visit.use("Resend")
+    visit.see("It returns to partition 1.")
+    visit.fill(headers="__connect.errors.topic=payments\n__connect.errors.partition=0")
+    visit.see("It stays in partition 0.")
 
 
 def a_replay_sends_only_what_a_filter_surely_means(visit: Visit) -> None:

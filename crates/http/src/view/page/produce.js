@@ -176,6 +176,8 @@ export async function sendAgain(topic, record) {
   };
   /** @type {(values: Values, part: string) => boolean} */
   const isEdited = (values, part) => values[part] !== old[part];
+  /** @type {(values: Values) => object[]} */
+  const headersOf = values => isEdited(values, 'headers') ? [...headerLines(values.headers), ...jsonHeaders(others)] : jsonHeaders(record.headers);
   /** @type {(part: 'key' | 'value', label: string, rows: number) => HTMLElement} */
   const field = (part, label, rows) => area(part, label, {
     rows, value: old[part],
@@ -195,14 +197,15 @@ export async function sendAgain(topic, record) {
     preview: async values => {
       if (values.partition) return null;
       if (!values.name || isEdited(values, 'key')) return small('The key decides the partition.');
-      const placed = { key: record.key && { base64: record.key.base64 }, value: /** @type {null} */ (null), headers: jsonHeaders(record.headers), partition: record.partition };
-      const { partition } = await post('produce', { name: values.name, from: topic, record: JSON.stringify(placed), check: true });
+      const placed = { key: record.key && { base64: record.key.base64 }, value: /** @type {null} */ (null), headers: headersOf(values), partition: record.partition };
+      const { partition, outage } = await post('produce', { name: values.name, from: topic, record: JSON.stringify(placed), check: true });
       const returns = originsOf(record).some(one => one.topic === values.name && one.partition === partition);
-      return small(`It ${partition === record.partition ? 'stays in' : returns ? 'returns to' : 'goes to'} partition ${partition}.`);
+      return [small(`It ${partition === record.partition ? 'stays in' : returns ? 'returns to' : 'goes to'} partition ${partition}.`), outage && problem(outage)];
     },
     confirm: 'Send',
     send: async values => {
-      const { key, value, headers, ...rest } = values;
+      const { key, value, ...rest } = values;
+      delete rest.headers;
       /** @type {(name: 'key' | 'value', text: string, subject: string) => unknown} */
       const part = (name, text, given) => {
         if (!isEdited(values, name)) return record[name] && { base64: record[name].base64 };
@@ -212,9 +215,8 @@ export async function sendAgain(topic, record) {
         if (text && schema?.json && !schema.version && !given) throw new Error(`The ${name} has a schema. Enter its subject.`);
         return text || null;
       };
-      const all = isEdited(values, 'headers') ? [...headerLines(headers), ...jsonHeaders(others)] : jsonHeaders(record.headers);
       if (isEdited(values, 'value') && !value) throw new Error('Enter a value. “Produce” can write a tombstone.');
-      const fields = { key: part('key', key, rest['key-subject']), value: part('value', value, rest.subject), headers: all, partition: isEdited(values, 'key') ? null : record.partition };
+      const fields = { key: part('key', key, rest['key-subject']), value: part('value', value, rest.subject), headers: headersOf(values), partition: isEdited(values, 'key') ? null : record.partition };
       const { choices } = await writer.write({ ...rest, ...usedFiles(topic, values, isEdited), from: topic, record: JSON.stringify(fields) });
       if (rest.name === topic) reloadRecords();
       return [`Wrote 1 record to ${rest.name}.`, ...choices].join(' ');
