@@ -135,6 +135,18 @@ def a_group_has_nothing_of_its_predecessor(visit: Visit) -> None:
     same(visit.texts(HINTS), [])
 
 
+def a_deleted_partition_is_not_offline(visit: Visit) -> None:
+    visit.broker.run("topics create vanishing")
+    with subprocess.Popen(["kcat", "-q", "-b", visit.broker.address, "-X", "topic.metadata.refresh.interval.ms=-1", "-G", "left-over", "vanishing"]) as consumer:
+        try:
+            visit.go("groups/left-over", "Stable", "vanishing 0")
+            visit.broker.run("topics delete vanishing")
+            visit.see("No offsets yet.")
+            refute("offline", visit.browser.text())
+        finally:
+            consumer.kill()
+
+
 def an_open_record_follows_the_right_to_write(visit: Visit) -> None:
     with own_broker(visit) as (page, broker):
         post(page.address, "create-topic", name="guarded")
@@ -690,7 +702,7 @@ STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_
          only_settings_that_can_change_offer_it, a_broker_that_is_gone_is_not_waited_for, a_live_tail_follows_a_transaction_to_its_end,
          a_topic_has_no_writers_and_refusals_from_before_its_creation, a_group_has_nothing_of_its_predecessor, a_mark_does_not_wait_for_an_earlier_transaction,
          a_replay_writes_only_what_its_preview_has_promised, each_preview_of_a_replay_counts_what_is_committed_by_then,
-         a_topic_names_the_brokers_with_their_own_defaults, produce_reports_the_brokers_count,
+         a_topic_names_the_brokers_with_their_own_defaults, produce_reports_the_brokers_count, a_deleted_partition_is_not_offline,
          a_long_list_says_that_its_topic_was_compacted, a_hint_ends_with_the_state_that_it_describes, records_appear_when_the_right_is_granted,
          records_are_decoded_once_their_schema_is_registered, a_filter_misses_no_record_while_the_registry_fails]
 

@@ -1,7 +1,6 @@
 //! Groups: the list of them, those that read a topic, the members and offsets of one, and its deletion.
 
 use std::cmp::Reverse;
-use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_client::groups::{Group, GroupMember, GroupType};
@@ -82,17 +81,14 @@ impl Found {
     }
 }
 
-/// These partitions, and the others of their topics: a member that has stopped before its first
-/// commit in one leaves no trace there.
+/// All partitions of these partitions' topics: a member that has stopped before its first commit in one leaves no
+/// trace there. A classic member's assignment can also name partitions that have been deleted.
 fn whole_topics(
     image: &ClusterImage,
-    mut names: SortedSet<TopicPartition>,
+    names: SortedSet<TopicPartition>,
 ) -> SortedSet<TopicPartition> {
-    let topics = SortedSet::from_iter(names.iter().map(|name| Arc::clone(&name.topic)));
-    for topic in topics.iter().filter_map(|name| image.topic(name)) {
-        names.extend(partitions(topic));
-    }
-    names
+    let topics = SortedSet::from_iter(names.into_iter().map(|name| name.topic));
+    topics.iter().filter_map(|name| image.topic(name)).flat_map(|topic| partitions(topic)).collect()
 }
 
 /// The groups that the user may describe.

@@ -195,8 +195,7 @@ export async function sendAgain(topic, record) {
       writer.field,
     ],
     preview: async values => {
-      if (values.partition) return null;
-      if (!values.name || isEdited(values, 'key')) return small('The key decides the partition.');
+      if (values.partition || !values.name || isEdited(values, 'key')) return null;
       const placed = { key: record.key && { base64: record.key.base64 }, value: /** @type {null} */ (null), headers: headersOf(values), partition: record.partition };
       const { partition, outage } = await post('produce', { name: values.name, from: topic, record: JSON.stringify(placed), check: true });
       const returns = originsOf(record).some(one => one.topic === values.name && one.partition === partition);
