@@ -39,7 +39,7 @@ export async function flow(_, query) {
       selection.kind !== 'client' && anchor(link(`${selection.kind}s`, selection.name), `Open the ${selection.kind}`),
       button('Show all', () => location.assign(link('flow'))),
     ] }),
-    bar(search('Search clients, topics or groups', filter), small('Records per second, over the last 30 s or since a broker’s start. A group’s rate is how fast its offsets advance after the first commit, also by a reset. Click a box to see only its connections.',
+    bar(search('Search clients, topics or groups', filter), small('Records per second, over the last 30 s or since a broker’s start. A group’s rate is how fast its offsets advance, also by a reset. It misses a few seconds when they are new or their coordinator changes. Click a box to see only its connections.',
       history.omitted_flows > 0 && ` Left out: ${count(history.omitted_flows, 'quiet flow')}.`), uncounted(history)),
     edges.length ? diagram(edges, all, selection) : empty(filter ? `Nothing matches “${filter}”.` : 'No recent traffic.', onlyPermitted('topics and groups'),
       'A client appears a few seconds after it has written a record, and a group after it has joined or committed.'),

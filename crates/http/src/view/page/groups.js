@@ -105,7 +105,7 @@ function offsetTable(name, { type, members, partitions }, obstacle) {
     ['Lag', 'lag', 'number', partitionLag],
     obstacle ? ['Consumer', 'reader', 'wide'] : ['', null, 'actions wide', one => action('Reset', () => reset(name, partitions, one))],
   ], partitions.map(one => ({ ...one, reader: one.readers > 1 ? count(one.readers, 'member') : clients.get(one.member) })),
-  empty('No offsets yet.', onlyPermitted('topics') || 'The group has no commit and no assigned partition, so its topics are not known.', !obstacle && 'A reset sets where it begins in a topic.'),
+  empty('No offsets yet.', onlyPermitted('topics') || 'The group has no commit and no assignment in any existing partition.', !obstacle && 'A reset sets where it begins in a topic.'),
   ['topic', 'index']);
 }
 

@@ -75,7 +75,7 @@ const addAcl = () => planDialog('Add an ACL', 'create-acl', {
   ],
   request: values => ({ name: 'kafka-cluster', ...values }),
   confirm: 'Add',
-  done: () => 'Added the ACL.',
+  done: () => 'Saved the ACL.',
 });
 
 const users = async () => [...await list('users', [
