@@ -422,6 +422,23 @@ def a_topic_names_the_brokers_with_their_own_defaults(visit: Visit) -> None:
         visit.browser.open("about:blank")
 
 
+def a_change_that_times_out_may_have_been_made(visit: Visit) -> None:
+    binary = software.ottla()
+    with tempfile.TemporaryDirectory() as directory, serving([binary, "cluster", "--temporary"], Path(directory, "log")) as ready:
+        first = ready["nodes"][0]
+        page = Page(visit.browser, f"http://{first['http']}")
+        tool(binary, "topics", "create", "lagging", "--replica-assignment", "1:2:3", "-b", first["address"])
+        wait("the record", lambda: post(page.address, "produce", name="lagging", value="v")[0] == 200)
+        page.go("topics/lagging", "1 record")
+        page.use("Empty")
+        page.see("up to 1 record")
+        for node in "23":
+            tool(binary, "faults", "--url", f"http://{ready['control']}", "pause-node", node)
+        page.confirm()
+        page.see("The change may have been made")
+        visit.browser.open("about:blank")
+
+
 def produce_reports_the_brokers_count(visit: Visit) -> None:
     visit.broker.run("topics create lined")
     visit.go("topics/lined", "No records")
@@ -703,6 +720,7 @@ STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_
          a_topic_has_no_writers_and_refusals_from_before_its_creation, a_group_has_nothing_of_its_predecessor, a_mark_does_not_wait_for_an_earlier_transaction,
          a_replay_writes_only_what_its_preview_has_promised, each_preview_of_a_replay_counts_what_is_committed_by_then,
          a_topic_names_the_brokers_with_their_own_defaults, produce_reports_the_brokers_count, a_deleted_partition_is_not_offline,
+         a_change_that_times_out_may_have_been_made,
          a_long_list_says_that_its_topic_was_compacted, a_hint_ends_with_the_state_that_it_describes, records_appear_when_the_right_is_granted,
          records_are_decoded_once_their_schema_is_registered, a_filter_misses_no_record_while_the_registry_fails]
 

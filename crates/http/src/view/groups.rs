@@ -369,7 +369,11 @@ pub fn delete(source: &mut Source<'_>, form: &Deletion) -> Result<Value, Refusal
     }
     let response = json!({ "steps": plan.steps(), "partitions": partitions });
     let mut kept = if form.check { plan.kept } else { plan.run(&mut source.client).kept };
-    kept.pop().map_or(Ok(response), |(_, error)| Err(error.into()))
+    match kept.pop() {
+        None => Ok(response),
+        Some((_, error)) if form.check => Err(error.into()),
+        Some((_, error)) => Err(Refusal::from(error.clone()).after_change(&error)),
+    }
 }
 
 fn member(member: &GroupMember, kind: GroupType) -> Member {

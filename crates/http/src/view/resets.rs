@@ -1,6 +1,7 @@
 //! Resets the offsets of a group, and tells beforehand what that would change.
 
 use hyper::StatusCode;
+use ottla_client::ClientError;
 use ottla_operations::groups::reset::{InternalTopics, Move, Plan, Position, Reset};
 use ottla_operations::groups::{Error, TopicScope};
 use ottla_security::acl::Operation;
@@ -74,8 +75,13 @@ pub fn apply(source: &mut Source<'_>, form: &Form) -> Result<Value, Refusal> {
     if form.check {
         return preview(source, form);
     }
-    let outcome = plan(source, form, true)?.run(&mut source.client)?;
-    outcome.failed.into_iter().next().map_or_else(|| Ok(json!({})), |(_, error)| Err(error.into()))
+    let failed = |error: ClientError| Refusal::from(error.clone()).after_change(&error);
+    let outcome =
+        plan(source, form, true)?.run(&mut source.client).map_err(|error| match error {
+            Error::Client(error) => failed(error),
+            other => other.into(),
+        })?;
+    outcome.failed.into_iter().next().map_or_else(|| Ok(json!({})), |(_, error)| Err(failed(error)))
 }
 
 /// Returns what [`apply`] would change.

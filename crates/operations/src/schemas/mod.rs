@@ -23,7 +23,7 @@ pub enum Error {
     /// A call has failed, and has changed nothing.
     #[error("{0}")]
     Registry(#[from] RegistryError),
-    /// The registry has not responded to a change, but may have made it.
+    /// The registry has not responded to a change, or has failed during it, but may have made it.
     #[error("The schema registry has not confirmed the change, but may have made it: {0}.")]
     Unconfirmed(RegistryError),
     /// The subject has no versions. A misspelt one would take any schema, and any level.
@@ -53,7 +53,9 @@ pub enum Error {
 impl Error {
     fn of_change(error: RegistryError) -> Self {
         match error {
-            RegistryError::Unavailable(_) => Self::Unconfirmed(error),
+            RegistryError::Unavailable(_) | RegistryError::Refused { status: 500.., .. } => {
+                Self::Unconfirmed(error)
+            }
             _ => error.into(),
         }
     }
