@@ -9,7 +9,8 @@ import subprocess
 import tempfile
 import time
 import urllib.request
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from checks.web import view_overview
@@ -29,6 +30,14 @@ VALUES = ".records .value"
 HINTS = "[aria-label=Hints] b"
 TRANSACTIONAL = 16  # an attribute of a batch
 options = view_overview.options
+
+
+@contextmanager
+def own_cluster(visit: Visit) -> Iterator[tuple[Page, dict]]:
+    """Gives the first node's web UI, and what `ottla cluster` prints when it is ready."""
+    with tempfile.TemporaryDirectory() as directory, serving([software.ottla(), "cluster", "--temporary"], Path(directory, "log")) as ready:
+        yield Page(visit.browser, f"http://{ready['nodes'][0]['http']}"), ready
+        visit.browser.open("about:blank")
 
 
 def a_short_list_of_records_follows_its_topic(visit: Visit) -> None:
@@ -171,13 +180,11 @@ def only_settings_that_can_change_offer_it(visit: Visit) -> None:
 
 def a_broker_that_is_gone_is_not_waited_for(visit: Visit) -> None:
     binary = software.ottla()
-    with tempfile.TemporaryDirectory() as directory, serving([binary, "cluster", "--temporary"], Path(directory, "log")) as ready:
-        page = Page(visit.browser, f"http://{ready['nodes'][0]['http']}")
+    with own_cluster(visit) as (page, ready):
         tool(binary, "faults", "--url", f"http://{ready['control']}", "kill-node", "2")
         page.go("brokers", "Broker 2 is fenced")
         page.go("brokers/2", "Broker 2 is fenced, so it cannot be asked")
         page.go("brokers/9", "There is no broker 9.")
-        visit.browser.open("about:blank")
 
 
 def schemas_and_security_follow_other_clients(visit: Visit) -> None:
@@ -304,10 +311,8 @@ def faults_list_a_held_request(visit: Visit) -> None:
 
 def faults_list_a_request_that_another_node_holds(visit: Visit) -> None:
     binary = software.ottla()
-    with tempfile.TemporaryDirectory() as directory, serving([binary, "cluster", "--temporary"], Path(directory, "log")) as ready:
-        first, second, _ = ready["nodes"]
-        see_a_held_request(Page(visit.browser, f"http://{first['http']}"), binary, f"http://{ready['control']}", second["address"])
-        visit.browser.open("about:blank")
+    with own_cluster(visit) as (page, ready):
+        see_a_held_request(page, binary, f"http://{ready['control']}", ready["nodes"][1]["address"])
 
 
 def faults_say_which_requests_were_dropped(visit: Visit) -> None:
@@ -388,9 +393,8 @@ def a_lost_response_causes_no_duplicate(visit: Visit) -> None:
 
 def a_write_is_in_doubt_only_if_it_can_be_stored(visit: Visit) -> None:
     binary = software.ottla()
-    with tempfile.TemporaryDirectory() as directory, serving([binary, "cluster", "--temporary"], Path(directory, "log")) as ready:
+    with own_cluster(visit) as (page, ready):
         first = ready["nodes"][0]
-        page = Page(visit.browser, f"http://{first['http']}")
         tool(binary, "topics", "create", "shaky", "--replica-assignment", "1:3", "--config", "min.insync.replicas=2", "-b", first["address"])
         tool(binary, "faults", "--url", f"http://{ready['control']}", "kill-node", "3")
         page.go("topics/shaky", "1 under-replicated")
@@ -405,28 +409,24 @@ def a_write_is_in_doubt_only_if_it_can_be_stored(visit: Visit) -> None:
         page.use("Resend all")
         page.fill(name="shaky")
         page.see("At present, writes fail in 1 partition")
-        visit.browser.open("about:blank")
 
 
 def a_topic_names_the_brokers_with_their_own_defaults(visit: Visit) -> None:
     binary = software.ottla()
-    with tempfile.TemporaryDirectory() as directory, serving([binary, "cluster", "--temporary"], Path(directory, "log")) as ready:
+    with own_cluster(visit) as (page, ready):
         first = ready["nodes"][0]
-        page = Page(visit.browser, f"http://{first['http']}")
         tool(binary, "topics", "create", "uneven", "--replica-assignment", "2", "-b", first["address"])
         for broker in "123":
             tool(binary, "configs", "--alter", "--broker", broker, "--add-config", "log.retention.ms=10000", "-b", first["address"])
         page.go("topics/uneven", "than those shown here: broker 1 has its own log.retention.ms, broker 2 has its own log.retention.ms.")
         tool(binary, "topics", "alter", "uneven", "--config", "retention.ms=1h", "-b", first["address"])
         wait("the end of the warning", lambda: "has its own" not in page.browser.text())
-        visit.browser.open("about:blank")
 
 
 def a_change_that_times_out_may_have_been_made(visit: Visit) -> None:
     binary = software.ottla()
-    with tempfile.TemporaryDirectory() as directory, serving([binary, "cluster", "--temporary"], Path(directory, "log")) as ready:
+    with own_cluster(visit) as (page, ready):
         first = ready["nodes"][0]
-        page = Page(visit.browser, f"http://{first['http']}")
         tool(binary, "topics", "create", "lagging", "--replica-assignment", "1:2:3", "-b", first["address"])
         wait("the record", lambda: post(page.address, "produce", name="lagging", value="v")[0] == 200)
         page.go("topics/lagging", "1 record")
@@ -436,7 +436,6 @@ def a_change_that_times_out_may_have_been_made(visit: Visit) -> None:
             tool(binary, "faults", "--url", f"http://{ready['control']}", "pause-node", node)
         page.confirm()
         page.see("The change may have been made")
-        visit.browser.open("about:blank")
 
 
 def produce_reports_the_brokers_count(visit: Visit) -> None:
