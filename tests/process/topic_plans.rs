@@ -170,3 +170,23 @@ fn a_dry_run_knows_that_deletion_is_disabled() {
     tools.run("topics delete kept --dry-run", "").fails(1, "Topic deletion is disabled");
     tools.run("topics delete kept", "").fails(1, "Topic deletion is disabled");
 }
+
+#[test]
+fn a_change_that_times_out_may_have_been_made() {
+    let tools = Tools::start(&["ottla.faults.enable=true", "ottla.http.listener=127.0.0.1:0"]);
+    tools.run("produce t", "v").ok();
+    tools.out("groups reset-offsets g --topic t --to-earliest");
+    for (api, line) in [
+        ("OffsetCommit", "groups reset-offsets g --topic t --to-latest"),
+        ("OffsetDelete", "groups delete-offsets g --topic t"),
+        ("DeleteGroups", "groups delete g"),
+        ("IncrementalAlterConfigs", "topics alter t -c retention.ms=1h"),
+        ("DeleteTopics", "topics delete t"),
+    ] {
+        tools.out(&format!("faults error {api} REQUEST_TIMED_OUT"));
+        let done = tools.run(&format!("{line} -X default.api.timeout.ms=2000"), "");
+        let text = format!("{}{}", done.out, done.err);
+        assert!(done.code == Some(1) && text.contains("may have been made"), "{done:?}");
+        assert!(!text.contains("was not deleted") && !text.contains("not changed"), "{done:?}");
+    }
+}

@@ -63,6 +63,12 @@ pub enum ClientError {
     /// The last error of several attempts.
     #[error("Timed out: {0}")]
     TimedOut(Box<Self>),
+    /// A change has failed with this error, which leaves open whether the cluster makes it.
+    #[error(
+        "{}. The change may have been made, or may still be made, so check that before you try again.",
+        .0.to_string().trim_end_matches('.')
+    )]
+    Unconfirmed(Box<Self>),
     /// No broker could be reached in several attempts.
     #[error("Timed out waiting for a broker")]
     NoBroker,
@@ -91,6 +97,7 @@ impl Clone for ClientError {
             Self::Request(error) => Self::Request(error.clone()),
             Self::Answer(error) => Self::Answer(error.clone()),
             Self::TimedOut(last) => Self::TimedOut(last.clone()),
+            Self::Unconfirmed(cause) => Self::Unconfirmed(cause.clone()),
             Self::NoIdempotence(cause) => Self::NoIdempotence(cause.clone()),
             Self::ReadOnly(change) => Self::ReadOnly(change),
             Self::NoBroker => Self::NoBroker,
@@ -132,6 +139,19 @@ impl ClientError {
         Self::Refused(ApiError::new(code, message))
     }
 
+    /// Returns the error of a change, which says so if the change can have an effect all the same.
+    #[must_use]
+    pub fn after_change(self) -> Self {
+        match &self {
+            Self::TimedOut(_)
+            | Self::Io(_)
+            | Self::Refused(ApiError { code: ErrorCode::RequestTimedOut, .. }) => {
+                Self::Unconfirmed(Box::new(self))
+            }
+            _ => self,
+        }
+    }
+
     /// True if the broker has closed the connection.
     pub(super) fn is_disconnect(&self) -> bool {
         use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
@@ -143,7 +163,7 @@ impl ClientError {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused(refusal) => Some(refusal.code),
-            Self::TimedOut(last) | Self::NoIdempotence(last) => last.code(),
+            Self::TimedOut(last) | Self::Unconfirmed(last) | Self::NoIdempotence(last) => last.code(),
             _ => None,
         }
     }

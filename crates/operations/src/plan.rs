@@ -19,8 +19,21 @@ pub enum Mode {
 
 /// Changes that have passed every check which needs no change to the cluster.
 pub trait Plan {
+    /// Sends the requests of [`Self::carry_out`], which callers use instead.
+    fn send(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError>;
+
     /// Makes the changes, or with [`Mode::Preview`] finds out what they would do.
-    fn carry_out(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError>;
+    fn carry_out(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
+        match self.send(client, mode) {
+            result if mode == Mode::Preview => result,
+            Ok(Outcome { changes, gaps }) => {
+                let gaps = gaps.into_iter().map(|it| Gap { error: it.error.after_change(), ..it });
+                Ok(Outcome { changes, gaps: gaps.collect() })
+            }
+            Err(PlanError::Client(error)) => Err(error.after_change().into()),
+            refusal => refusal,
+        }
+    }
 }
 
 /// What a plan has done, or in a preview would do.
@@ -66,6 +79,9 @@ impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let error = &self.error;
         match &self.change {
+            change if matches!(error, ClientError::Unconfirmed(_)) => {
+                write!(f, "The cluster has not confirmed this step: {change} {error}")
+            }
             Change::DeleteTopic { topic, .. } => {
                 write!(f, "Topic {topic} was not deleted. {error}")
             }
@@ -80,7 +96,7 @@ impl fmt::Display for Gap {
     }
 }
 
-/// Why a plan is refused as a whole. Nothing has changed then.
+/// Why a plan is refused as a whole. Nothing has changed then, unless the error says otherwise.
 #[derive(Debug, thiserror::Error)]
 pub enum PlanError {
     /// What the user has typed is wrong in any cluster.

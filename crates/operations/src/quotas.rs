@@ -169,7 +169,7 @@ fn parse_limit(key: &str, text: &str) -> Result<f64, PlanError> {
 }
 
 impl Plan for QuotaPlan {
-    fn carry_out(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
+    fn send(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
         alter(client, &self.entity, &[(&self.key, self.limit)], mode)?;
         Ok(Outcome::of(Change::Quota(self.entity.clone(), self.key.clone(), self.limit)))
     }

@@ -163,7 +163,7 @@ impl UserPlan {
 }
 
 impl Plan for UserPlan {
-    fn carry_out(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
+    fn send(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
         let mut outcome = Outcome::default();
         for &(hash, iterations) in &self.mechanisms {
             let password = self.password.as_deref().map(|it| (it, iterations));

@@ -145,12 +145,7 @@ struct Preview {
 fn carry_out(source: &mut Source<'_>, plan: &dyn Plan, form: &str) -> Result<Value, Refusal> {
     let Preview { check } = parsed(form)?;
     let mode = if check { Mode::Preview } else { Mode::RunWithoutWaiting };
-    let outcome = plan.carry_out(&mut source.client, mode).map_err(|error| match &error {
-        PlanError::Client(cause) if !check => {
-            Refusal::from(PlanError::Client(cause.clone())).after_change(cause)
-        }
-        _ => error.into(),
-    })?;
+    let outcome = plan.carry_out(&mut source.client, mode)?;
     let steps = outcome.steps();
     if let Some(gap) = outcome.gaps.first() {
         let status = match gap.change {
@@ -158,8 +153,7 @@ fn carry_out(source: &mut Source<'_>, plan: &dyn Plan, form: &str) -> Result<Val
             _ => Refusal::from(PlanError::from(gap.error.clone())).status,
         };
         let done = steps.iter().map(|step| format!(" Only this step was done: {step}"));
-        let refusal = Refusal::new(status, format!("{}{}", gap.error, String::from_iter(done)));
-        return Err(if check { refusal } else { refusal.after_change(&gap.error) });
+        return Err(Refusal::new(status, format!("{}{}", gap.error, String::from_iter(done))));
     }
     let mut response = json!({ "steps": steps });
     if let [Change::EmptyTopic { topic, .. } | Change::DeleteTopic { topic, .. }] =

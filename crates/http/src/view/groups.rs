@@ -371,8 +371,7 @@ pub fn delete(source: &mut Source<'_>, form: &Deletion) -> Result<Value, Refusal
     let mut kept = if form.check { plan.kept } else { plan.run(&mut source.client).kept };
     match kept.pop() {
         None => Ok(response),
-        Some((_, error)) if form.check => Err(error.into()),
-        Some((_, error)) => Err(Refusal::from(error.clone()).after_change(&error)),
+        Some((_, error)) => Err(error.into()),
     }
 }
 

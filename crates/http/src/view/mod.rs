@@ -192,21 +192,6 @@ impl Refusal {
         Self::new(StatusCode::PRECONDITION_FAILED, reason)
     }
 
-    /// Adds that a change which has failed with this error can have an effect all the same, if that is so.
-    fn after_change(self, error: &ClientError) -> Self {
-        let is_lost = matches!(error, ClientError::TimedOut(_) | ClientError::Io(_));
-        if !is_lost && error.code() != Some(ErrorCode::RequestTimedOut) {
-            return self;
-        }
-        let reason = self.reason.trim_end_matches('.');
-        Self::new(
-            self.status,
-            format!(
-                "{reason}. The change may have been made, or may still be made, so check the page before you try again."
-            ),
-        )
-    }
-
     /// Refuses a change whose dialog shows an old value that someone else has replaced.
     fn unless_current(what: &str, shown: &str, now: &str) -> Result<(), Self> {
         let value = if now.is_empty() { "no value" } else { now };

@@ -75,13 +75,8 @@ pub fn apply(source: &mut Source<'_>, form: &Form) -> Result<Value, Refusal> {
     if form.check {
         return preview(source, form);
     }
-    let failed = |error: ClientError| Refusal::from(error.clone()).after_change(&error);
-    let outcome =
-        plan(source, form, true)?.run(&mut source.client).map_err(|error| match error {
-            Error::Client(error) => failed(error),
-            other => other.into(),
-        })?;
-    outcome.failed.into_iter().next().map_or_else(|| Ok(json!({})), |(_, error)| Err(failed(error)))
+    let outcome = plan(source, form, true)?.run(&mut source.client)?;
+    outcome.failed.into_iter().next().map_or_else(|| Ok(json!({})), |(_, error)| Err(error.into()))
 }
 
 /// Returns what [`apply`] would change.

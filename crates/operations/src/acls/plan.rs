@@ -91,7 +91,7 @@ impl AclPlan {
 }
 
 impl Plan for AclPlan {
-    fn carry_out(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
+    fn send(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
         let (pattern, entry) = (self.pattern.clone(), self.entry.clone());
         if mode != Mode::Preview {
             let change = if self.is_removal { delete } else { create };

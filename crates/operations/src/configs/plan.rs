@@ -94,7 +94,7 @@ fn find<'e>(entries: &'e [Entry], key: &str) -> Option<&'e Entry> {
 }
 
 impl Plan for ConfigPlan {
-    fn carry_out(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
+    fn send(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
         let alterations = self.resources.iter().map(|(it, _)| (it.clone(), self.values.clone()));
         let results = alter_each(client, &Vec::from_iter(alterations), mode);
         let mut outcome = Outcome::default();

@@ -131,7 +131,7 @@ impl Plan {
                         .extend(streams::delete_topics(client, &group.internal_topics));
                     outcome.deleted.push(group);
                 }
-                Err(error) => outcome.kept.push((group.name, error)),
+                Err(error) => outcome.kept.push((group.name, error.after_change())),
             }
         }
         outcome

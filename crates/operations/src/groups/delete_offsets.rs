@@ -158,14 +158,14 @@ impl Plan {
             let each = delete_offsets(client, &group, &names.collect());
             each.map(|all| all.into_iter().map(|(name, it)| (key(name), it)).collect())
         };
-        let mut is_partial = false;
+        let (deleted, mut is_partial) = (deleted.map_err(ClientError::after_change), false);
         for name in named {
             let result = match &deleted {
                 Ok(each) => each.get(&name).cloned().unwrap_or(Err(ClientError::MissingResult)),
                 Err(error) => Err(error.clone()),
             };
             is_partial |= deleted.is_ok() && result.is_err();
-            results.insert(name, result);
+            results.insert(name, result.map_err(ClientError::after_change));
         }
         Outcome { failure: deleted.err(), is_partial, results }
     }

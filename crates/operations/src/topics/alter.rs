@@ -105,7 +105,7 @@ impl AlterPlan {
 }
 
 impl Plan for AlterPlan {
-    fn carry_out(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
+    fn send(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
         // A command that fails should not have shortened a retention.
         if mode != Mode::Preview && !self.configs.is_empty() {
             let mut trial = Outcome::default();
@@ -114,7 +114,7 @@ impl Plan for AlterPlan {
                 return Ok(Outcome { changes: Vec::new(), ..trial });
             }
         }
-        let mut outcome = self.configs.carry_out(client, mode)?;
+        let mut outcome = self.configs.send(client, mode)?;
         // Partitions cannot be removed again, so they are added only if the configs are accepted.
         if outcome.gaps.is_empty() {
             self.grow(client, mode, &mut outcome);

@@ -108,7 +108,7 @@ fn replica_count(topic: &MetadataResponseTopic) -> usize {
 }
 
 impl Plan for CreatePlan {
-    fn carry_out(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
+    fn send(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
         match create_one(client, &self.topic, mode) {
             Ok(created) => Ok(Outcome::of(Change::CreateTopic(NewTopic {
                 partitions: created.partitions,

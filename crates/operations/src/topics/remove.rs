@@ -80,7 +80,7 @@ impl DeletePlan {
 }
 
 impl Plan for DeletePlan {
-    fn carry_out(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
+    fn send(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
         let mut outcome = Outcome::default();
         let change = |topic, records| Change::DeleteTopic { topic: name(topic).into(), records };
         if mode == Mode::Preview {
@@ -172,7 +172,7 @@ impl EmptyPlan {
 }
 
 impl Plan for EmptyPlan {
-    fn carry_out(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
+    fn send(&self, client: &mut Client, mode: Mode) -> Result<Outcome, PlanError> {
         if mode == Mode::Preview {
             return self.preview(client);
         }

@@ -172,7 +172,7 @@ impl Plan {
         let mut outcome = Outcome::default();
         for (group, result) in others.into_iter().chain(shared).zip(results) {
             if let Err(error) = result {
-                outcome.failed.push((group, error));
+                outcome.failed.push((group, error.after_change()));
                 continue;
             }
             let left = streams::delete_topics(client, &group.internal_topics).into_iter().next();
