@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, test_kill_process};
 use serde_json::{Value, json};
 
+use crate::tools::{finish, ottla};
+
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
 const FAULTS: &str = "ottla.faults.enable=true";
 
@@ -267,4 +269,23 @@ fn a_full_log_file_is_emptied_even_if_it_cannot_be_copied() {
     std::fs::create_dir(log.with_extension("log.1")).unwrap();
     std::fs::File::options().write(true).open(log).unwrap().set_len(17 << 20).unwrap();
     until(|| log.metadata().unwrap().len() < 1 << 20);
+}
+
+#[test]
+fn a_dry_run_names_the_partitions_that_take_no_records() {
+    let cluster = Cluster::start("3", &[FAULTS]);
+    let address = cluster.ready["nodes"][0]["address"].as_str().unwrap();
+    let run = |line: &str, input| finish(&mut ottla(&format!("{line} -b {address}")), input);
+    run("topics create t --replica-assignment 1:2,1:3,3:1 -c min.insync.replicas=2", "").ok();
+    run("topics create alone --replica-assignment 1,3", "").ok();
+    run("produce alone -p 0", "v").ok();
+    assert!(!run("produce t --dry-run", "v").err.contains("writes fail"));
+    run("topics create source --replica-assignment 1", "").ok();
+    run("produce source", "v").ok();
+    cluster.act("kill", 3);
+    until(|| run("produce t --dry-run", "v").err.contains("writes fail in 2 partitions"));
+    assert!(!run("produce t --dry-run -X acks=1", "v").err.contains("writes fail"));
+    // A record without a key does not wait for the keys of the offline partition.
+    let copy = run("copy source alone --dry-run", "");
+    assert!(copy.code == Some(0) && copy.err.contains("writes fail in 1 partition "), "{copy:?}");
 }

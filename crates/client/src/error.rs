@@ -163,7 +163,9 @@ impl ClientError {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused(refusal) => Some(refusal.code),
-            Self::TimedOut(last) | Self::Unconfirmed(last) | Self::NoIdempotence(last) => last.code(),
+            Self::TimedOut(last) | Self::Unconfirmed(last) | Self::NoIdempotence(last) => {
+                last.code()
+            }
             _ => None,
         }
     }

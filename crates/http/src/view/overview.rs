@@ -1,8 +1,7 @@
 //! The state of the cluster, and counters from which the page derives rates.
 
-use ottla_config::{keys, topic};
-use ottla_metadata::cluster::{BrokerRegistration, ConfigResource, PartitionRegistration};
-use ottla_operations::change::counted;
+use ottla_config::keys;
+use ottla_metadata::cluster::{BrokerRegistration, PartitionRegistration};
 use ottla_security::sasl::ScramHash;
 use ottla_types::{HostPort, SortedMap};
 use serde::Serialize;
@@ -113,19 +112,6 @@ pub fn overview(source: &Source<'_>) -> Overview {
 /// True if a replica is not in sync. As in `ottla status`, a partition without a leader is only offline.
 pub fn is_under_replicated(partition: &PartitionRegistration) -> bool {
     partition.leader.is_some() && partition.isr.len() < partition.replicas.len()
-}
-
-/// Returns a sentence for the preview of a write if some partitions of the topic take no records at present.
-pub fn write_outage(source: &Source<'_>, name: &str) -> Option<String> {
-    let (image, config) = (&source.image, source.broker.parts.config.current());
-    let own = image.settings(&ConfigResource::topic(name)).cloned().unwrap_or_default();
-    let minimum = topic::get::<i32>(keys::MIN_INSYNC_REPLICAS.name, &own, &config)? as usize;
-    let is_down = |it: &PartitionRegistration| {
-        it.leader.is_none() || it.isr.len() < minimum.min(it.replicas.len())
-    };
-    let count = image.topic(name)?.partitions.iter().filter(|it| is_down(it)).count();
-    let partitions = counted(count as u64, "partition");
-    (count > 0).then(|| format!("At present, writes fail in {partitions} without a leader or with fewer replicas in sync than min.insync.replicas."))
 }
 
 fn describe(broker: &BrokerRegistration, leads: usize, with_listeners: bool) -> Broker {

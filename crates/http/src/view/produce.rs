@@ -16,7 +16,6 @@ use ottla_security::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::overview::write_outage;
 use super::records::BATCH;
 use super::schemas::parse_files;
 use super::{Refusal, Source, TIMEOUT, parsed};
@@ -294,7 +293,7 @@ pub fn produce(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let doubts = doubts(&mut plan);
     if form.check {
         return Ok(
-            json!({ "partition": partition, "choices": choices(&mut plan), "doubts": doubts, "outage": write_outage(source, &topic.name) }),
+            json!({ "partition": partition, "choices": choices(&mut plan), "doubts": doubts, "outage": plan.outage(&mut producer)? }),
         );
     }
     if !form.anyway && !doubts.is_empty() {

@@ -18,7 +18,6 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::changes::is_internal;
-use super::overview::write_outage;
 use super::produce::{as_user, producer_settings};
 use super::records::{PATIENCE, Reader};
 use super::row::RowMaker;
@@ -66,7 +65,6 @@ pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
         seen_topic(source, &form.topic, form.topic_id.as_deref())?.partitions.len() as i32;
     let invalid = || Refusal::new(StatusCode::BAD_REQUEST, "The ranges are invalid.");
     let ranges = parse_ranges(&form.ranges, partitions).ok_or_else(invalid)?;
-    let outage = write_outage(source, &form.name);
     let mut client = source.client.fork();
     let ranges = committed_part(&mut client, &form.topic, &ranges)?;
     let bytes = if form.check { CHECKED_BYTES } else { STEP_BYTES };
@@ -100,9 +98,7 @@ pub fn send(source: &mut Source<'_>, fields: &str) -> Result<Value, Refusal> {
     // The plan of a step reads all of its records.
     let plan = CopyPlan::new(from, to, options, rows)?;
     rows.require_all_matches()?;
-    let mut response = respond(plan.run(rows), &committed)?;
-    response["outage"] = outage.into();
-    Ok(response)
+    respond(plan.run(rows), &committed)
 }
 
 fn ranges_as_json(ranges: &Ranges) -> Vec<Value> {
@@ -143,6 +139,7 @@ fn respond(mut outcome: CopyOutcome, committed: &[Value]) -> Result<Value, Refus
     Ok(json!({
         "count": outcome.copied, "committed": committed, "rest": rest, "choices": choices,
         "doubts": doubts, "refused": failed, "may_be_stored": outcome.may_be_stored, "reason": reason,
+        "outage": outcome.outage,
     }))
 }
 

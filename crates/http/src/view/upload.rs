@@ -18,7 +18,6 @@ use ottla_security::acl::Operation;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::overview::write_outage;
 use super::produce::{Delivery, MAX_BYTES, Schemas, choices, doubts, flush, plan, producer};
 use super::upload_format::{Format, is_value, suggest};
 use super::{Refusal, Source, parsed};
@@ -152,7 +151,7 @@ pub fn upload(source: &Source<'_>, fields: &str) -> Result<Value, Refusal> {
     let Upload { mut plan, mut producer, mut response, empty_lines, .. } = upload;
     if form.check && matches!(result, Ok(None)) {
         plan.decide(&mut producer, true)?;
-        response.outage = write_outage(source, &topic.name);
+        response.outage = plan.outage(&mut producer)?;
         response.survey = Some(json!(plan.take_survey(&producer)).to_string());
     }
     (response.doubts, response.choices) = (doubts(&mut plan), choices(&mut plan));

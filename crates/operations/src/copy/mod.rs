@@ -196,7 +196,9 @@ impl<'p> CopyPlan<'p> {
         let goes_on = !is_whole && options.step.is_none();
         plan.decide(&mut producer, !goes_on)?;
 
-        let outcome = CopyOutcome { choices: plan.take_choices(), ..CopyOutcome::default() };
+        let outage = if options.is_dry_run { plan.outage(&mut producer)? } else { None };
+        let outcome =
+            CopyOutcome { choices: plan.take_choices(), outage, ..CopyOutcome::default() };
         reader.merges &= plan.copy_placement() != Some(CopyPlacement::Keep)
             || outcome.choices.contains(&Choice::OriginalPartitions);
         Ok(Self {

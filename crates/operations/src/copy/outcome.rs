@@ -33,6 +33,8 @@ pub struct CopyOutcome {
     pub placement: Option<CopyPlacement>,
     /// The write plan has made these choices.
     pub choices: Vec<Choice>,
+    /// A dry run has found partitions that take no records at present, and says so in this sentence.
+    pub outage: Option<String>,
     /// The write plan was asked to collect its refusals, and has found these.
     pub refusals: Vec<Refusal>,
     /// These partitions of the source have lost records while they were read.

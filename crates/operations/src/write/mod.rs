@@ -42,6 +42,7 @@ use self::tombstones::DeletedKeys;
 pub use self::tombstones::SearchLimit;
 pub use self::topic::METADATA_MAX_AGE;
 use self::topic::Topic;
+use crate::change::counted;
 
 type Result<T, E = WriteError> = std::result::Result<T, E>;
 
@@ -218,6 +219,17 @@ impl<'p> WritePlan<'p> {
     /// Fails if the topic is missing and would not be created as the records need it. It changes nothing.
     pub fn preview_open(&self, producer: &Producer) -> Result<()> {
         self.topic.preview_open(producer, self.options.partition)
+    }
+
+    /// Returns a sentence for a preview if some partitions of the topic take no records at present.
+    pub fn outage(&mut self, producer: &mut Producer) -> Result<Option<String>> {
+        let count = self.topic.unavailable_partitions(producer)?;
+        Ok((count > 0).then(|| {
+            format!(
+                "At present, writes fail in {} without a leader or with fewer replicas in sync than min.insync.replicas.",
+                counted(count as u64, "partition")
+            )
+        }))
     }
 
     /// Accepts a problem from now on.

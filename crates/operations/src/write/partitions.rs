@@ -242,7 +242,8 @@ impl WritePlan<'_> {
         if !self.needs_topics() || producer.partition_count() <= 1 {
             return Ok(None);
         }
-        let recent = match self.asks_topic(producer) {
+        // Only a key is worth the wait for a missing leader. The first one makes the plan decide again.
+        let recent = match self.asks_topic(producer) && self.options.survey.keys.len() > 0 {
             true => self.topic.recent_keys(producer)?,
             false => self.topic.recent(producer)?,
         };

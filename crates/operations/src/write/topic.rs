@@ -124,6 +124,7 @@ struct Configs {
     /// It is `None` if the configs cannot be read.
     is_compacted: Option<bool>,
     max_message_bytes: usize,
+    min_in_sync: usize,
 }
 
 pub(super) struct Topic {
@@ -299,6 +300,7 @@ impl Topic {
             max_message_bytes: setting("max.message.bytes")
                 .and_then(|it| it.parse().ok())
                 .unwrap_or(usize::MAX),
+            min_in_sync: setting("min.insync.replicas").and_then(|it| it.parse().ok()).unwrap_or(1),
         };
         self.configs = self.is_open.then_some(configs);
         Ok(configs)
@@ -340,6 +342,20 @@ impl Topic {
 
     pub fn max_message_bytes(&mut self, producer: &mut Producer) -> Result<usize> {
         if self.is_new { Ok(usize::MAX) } else { Ok(self.configs(producer)?.max_message_bytes) }
+    }
+
+    /// Counts the partitions that would refuse the producer's records now.
+    pub fn unavailable_partitions(&mut self, producer: &mut Producer) -> Result<usize> {
+        if self.is_new {
+            return Ok(0);
+        }
+        let needs_replicas = producer.settings().acks == -1;
+        let minimum = if needs_replicas { self.configs(producer)?.min_in_sync } else { 0 };
+        let topics = producer.client().fork().describe_topics(&[&self.name])?;
+        let unavailable = topics.iter().flat_map(|it| &it.partitions).filter(|it| {
+            it.leader_id < 0 || it.isr_nodes.len() < minimum.min(it.replica_nodes.len())
+        });
+        Ok(unavailable.count())
     }
 
     pub fn timestamps(&mut self, producer: &mut Producer) -> Result<(Timestamps, AcceptedTimes)> {

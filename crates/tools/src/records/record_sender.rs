@@ -224,6 +224,10 @@ impl ItemSender for RecordSender<'_> {
     ) -> Result<(), Failure> {
         if self.dry_run.is_some() {
             self.plan.preview_open(producer).map_err(|it| failure_of_topic(it, self.topic))?;
+            let outage = self.plan.outage(producer);
+            if let Some(outage) = outage.map_err(|it| failure_of_topic(it, self.topic))? {
+                console.note(&outage);
+            }
         }
         // Choices that are left belong to records that were refused.
         self.plan.take_choices();

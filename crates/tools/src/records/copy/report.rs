@@ -32,6 +32,9 @@ impl Report<'_> {
         for choice in outcome.choices.iter().filter(|it| !is_in_summary(it)) {
             console.note(&visible(&choice.to_string()));
         }
+        if let Some(outage) = &outcome.outage {
+            console.note(outage);
+        }
         if outcome.lacks_source_configs {
             console.note("The new topic has the broker's defaults, because the source's configs cannot be read.");
         }
