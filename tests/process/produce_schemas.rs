@@ -1,6 +1,8 @@
 //! `ottla produce` finds the schema of a topic by itself, and knows whether exported schema ids are valid.
 
 use std::collections::BTreeSet;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
 
 use serde_json::json;
 
@@ -246,4 +248,27 @@ fn a_dry_run_checks_the_input_and_changes_nothing() {
     let line = format!("{copy} -b {} --schema-registry {}", target.tools.0.address, target.url);
     assert!(target.run(&line, &exported).ok().starts_with("Register 1 schema.\nCreate"));
     assert_eq!(target.json("schemas list"), json!([]));
+}
+
+#[test]
+fn a_registry_that_denies_access_does_not_turn_a_topics_schema_off() {
+    let registry = Registry::start();
+    registry.run("schemas register t-value - -t avro", AVRO).ok();
+    registry.run("produce t", ZOE).ok();
+    registry.run("produce plain", "text").ok();
+    for status in [401, 403] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let option = format!("--schema-registry http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+                let body = json!({"error_code": status, "message": "No"}).to_string();
+                let head = format!("Connection: close\r\nContent-Length: {}", body.len());
+                let _ = write!(stream, "HTTP/1.1 {status} No\r\n{head}\r\n\r\n{body}");
+            }
+        });
+        refuses(&registry.run(&format!("produce t {option}"), ZOE), "recent values have a schema");
+        says(registry.run(&format!("produce plain {option}"), ZOE), "not compared");
+    }
+    assert_eq!(registry.out("consume t --count"), "1\n");
 }

@@ -6,6 +6,7 @@
 //! | exists | none, or all with schema ids | encoded |
 //! | exists | all plain | written as it is |
 //! | exists | mixed, or unreadable | refused |
+//! | is hidden from the user | all with schema ids | refused |
 
 use ottla_client::producer::NewRecord;
 use ottla_formats::key_type::KeyType;
@@ -27,6 +28,8 @@ pub(super) struct Subjects<'p> {
     pub registry: Option<RegistryClient<'p>>,
     /// The registry has failed in this way, and the user has not been told yet.
     failure: Option<RegistryError>,
+    /// The registry has refused to show the topic's subjects, for this reason.
+    denial: Option<String>,
     /// These say for keys and values whether the topic has a subject, once that was asked.
     exist: [Option<bool>; 2],
     /// These say for keys and values that neither a subject nor a recent record has a schema for them.
@@ -49,6 +52,7 @@ impl<'p> Subjects<'p> {
         Self {
             registry,
             failure: None,
+            denial: None,
             exist: [None; 2],
             lacks_schema: [false; 2],
             encoders: [None, None],
@@ -123,6 +127,7 @@ impl WritePlan<'_> {
         let Some(error) = failure.filter(|_| self.options.expects_registry) else { return Ok(()) };
         if !error.is_outage() || matches!(error, RegistryError::Refused { status: 401, .. }) {
             self.findings.choose(Choice::UncheckedSubjects(error.to_string()));
+            self.subjects.denial = Some(error.to_string());
             return Ok(());
         }
         self.findings.refuse(Problem::RegistryDown, || {
@@ -130,6 +135,23 @@ impl WritePlan<'_> {
                 "the schema registry cannot say whether {} uses a schema: {}",
                 self.topic.name,
                 error.to_string().trim_end_matches('.')
+            )
+        })
+    }
+
+    /// Fails if the registry hides the subjects, and the topic's records show that this part has a schema.
+    fn judge_denial(&mut self, producer: &mut Producer, part: Part) -> Result<()> {
+        let Some(denial) = &self.subjects.denial else { return Ok(()) };
+        let recent = self.topic.recent(producer)?;
+        let has_schema = recent.ids[part as usize].values().any(Option::is_some);
+        if !has_schema || recent.has_plain[part as usize] {
+            return Ok(());
+        }
+        self.findings.refuse(Problem::RegistryDown, || {
+            format!(
+                "the topic's recent {}s have a schema, but the schema registry does not show it: {}",
+                part.name(),
+                denial.trim_end_matches('.')
             )
         })
     }
@@ -271,7 +293,9 @@ impl WritePlan<'_> {
             None => has_subject.then(|| part.subject(&self.topic.name)),
         };
         self.judge_registry()?;
-        let Some(subject) = subject else { return Ok(None) };
+        let Some(subject) = subject else {
+            return self.judge_denial(producer, part).map(|()| None);
+        };
         if self.is_plain(producer, part)? {
             self.findings.choose(Choice::Plain(part, subject));
             return Ok(None);
