@@ -244,7 +244,7 @@ def an_untouched_secret_is_kept(visit: Visit) -> None:
     visit.confirm()
     expect(key, visit.broker.run(describe).stdout)
     visit.fill(change="remove")
-    visit.confirm("to its default")
+    visit.confirm("to the value that it inherits")
     visit.see(f"Removed the value of {key}.")
     refute(key, visit.broker.run(describe).stdout)
 

@@ -706,6 +706,14 @@ def records_are_decoded_once_their_schema_is_registered(visit: Visit) -> None:
         visit.expect(VALUES, [f'{{"{field}":7}}'])
 
 
+def an_open_record_follows_its_subject(visit: Visit) -> None:
+    visit.broker.run("schemas register labelled-value - -t avro", schema("label"))
+    visit.broker.run("produce labelled", '{"label":7}')
+    visit.go("topics/labelled/record/0/0", "labelled-value")
+    visit.broker.run("schemas delete labelled-value")
+    wait("the end of the link", lambda: "labelled-value" not in visit.browser.text())
+
+
 STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_what_it_lacks, schemas_and_security_follow_other_clients,
          a_live_tail_keeps_its_records_for_a_filter, faults_list_a_held_request, faults_list_a_request_that_another_node_holds,
          faults_say_which_requests_were_dropped, the_hint_to_skip_a_record_ends_with_the_skip, a_topic_shows_its_refused_requests,
@@ -719,7 +727,7 @@ STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_
          a_topic_has_no_writers_and_refusals_from_before_its_creation, a_group_has_nothing_of_its_predecessor, a_mark_does_not_wait_for_an_earlier_transaction,
          a_replay_writes_only_what_its_preview_has_promised, each_preview_of_a_replay_counts_what_is_committed_by_then,
          a_topic_names_the_brokers_with_their_own_defaults, produce_reports_the_brokers_count, a_deleted_partition_is_not_offline,
-         a_change_that_times_out_may_have_been_made,
+         a_change_that_times_out_may_have_been_made, an_open_record_follows_its_subject,
          a_long_list_says_that_its_topic_was_compacted, a_hint_ends_with_the_state_that_it_describes, records_appear_when_the_right_is_granted,
          records_are_decoded_once_their_schema_is_registered, a_filter_misses_no_record_while_the_registry_fails]
 

@@ -42,11 +42,11 @@ impl Timestamps {
                 Some("the topic replaces timestamps, because it uses LogAppendTime".into())
             }
             Self::Expire(millis) if is_older(millis) => Some(format!(
-                "it is older than the topic's retention.ms={millis}, so the broker would delete it"
+                "the record is older than the topic's retention.ms={millis}, so the broker would delete it"
             )),
             Self::Unknown if is_older(USUAL_RETENTION_MS) => Some(
-                "it is more than seven days old, and the topic's retention.ms cannot be read, so \
-                 the broker might delete it"
+                "the record is more than seven days old, and the topic's retention.ms cannot be \
+                 read, so the broker might delete it"
                     .into(),
             ),
             _ => None,

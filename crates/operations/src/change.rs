@@ -115,6 +115,10 @@ impl fmt::Display for Change {
                     NewValue::Plain(value) if value.is_empty() => "an empty value",
                     NewValue::Plain(value) => value,
                     NewValue::Secret => "a new secret value",
+                    // The cluster's own default or the broker's file can take the value's place.
+                    NewValue::Default if matches!(resource, Resource::Broker(_)) => {
+                        "the value that it inherits"
+                    }
                     NewValue::Default => "its default",
                     NewValue::Inherited => {
                         return write!(f, "Keep {key} of {resource}, which is not set there.");

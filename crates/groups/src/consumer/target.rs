@@ -183,7 +183,7 @@ impl ConsumerGroup {
 
     fn notice_target(&self, new: &NewTarget, out: &mut Outcome) {
         out.notices.push(format!(
-            "Group {}: {} has assigned {} partitions to {} members for epoch {}",
+            "Group {}: {} has made an assignment; partitions: {}, members: {}, epoch: {}",
             Quoted(&self.id),
             new.assignor.name(),
             new.members.iter().map(|member| member.target.len()).sum::<usize>(),

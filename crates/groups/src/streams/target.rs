@@ -225,7 +225,7 @@ impl StreamsGroup {
         let sender = sender.map(|sender| (&*sender.member.id, Some(sender.known_as)));
         self.target.write(context, assignment.epoch, &mut targets, sender, out);
         out.notices.push(format!(
-            "Streams group {} has a new target assignment for epoch {} with {} members.",
+            "Streams group {} has a new target assignment for epoch {}; members: {}",
             Quoted(&self.id),
             assignment.epoch,
             assignment.targets.len()

@@ -119,6 +119,7 @@ export class RecordList {
     if (this.isRepairing) return;
     this.isRepairing = true;
     await this.decodeAgain().catch(() => {});
+    await this.followSubjects().catch(() => {});
     await this.searchAgain().catch(() => {});
     const undecided = this.rows.filter(row => awaitsTransaction(row.record)).sort((a, b) => a.record.offset - b.record.offset);
     for (const rows of Map.groupBy(undecided, row => row.record.partition).values()) await this.followTransactions(rows).catch(() => {});
@@ -140,6 +141,18 @@ export class RecordList {
         if (!hasChanged) break;
       }
     }
+  }
+
+  // An open record links to a version of a subject, which can be deleted. These records take turns.
+  async followSubjects() {
+    const [row] = this.rows.filter(one => one.isOpen && versionsOf(one.record)).sort((a, b) => (a.askedAt ?? 0) - (b.askedAt ?? 0));
+    if (!row) return;
+    const { partition, offset } = row.record;
+    row.askedAt = performance.now();
+    const record = await getOnce('record', { ...this.form, partition, offset });
+    if (hasOutage(record) || versionsOf(record) === versionsOf(row.record)) return;
+    row.record = record;
+    this.draw(row);
   }
 
   // Once the registry is back, a live tail goes on from where it may have missed a match.
@@ -404,6 +417,9 @@ const hasOutage = ({ key, value }) => Boolean(key?.schema?.outage || value?.sche
 
 /** @type {(record: TopicRecord) => string} */
 const schemaErrors = ({ key, value }) => String([key?.schema?.error, value?.schema?.error]);
+
+/** @type {(record: TopicRecord) => string} */
+const versionsOf = ({ key, value }) => [key?.schema?.version, value?.schema?.version].filter(Boolean).join();
 
 // The ids of the schemas that the registry has not given.
 /** @type {(record: TopicRecord) => string} */

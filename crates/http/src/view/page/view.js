@@ -85,7 +85,7 @@ async function load() {
 
 /** @type {(error: Error) => Content[]} */
 const errorPage = error => error.status === 401 ? loginForms(() => watch().then(showNew))
-  : [empty(explainRefusal(error), anchor(link(place().path[0]), 'Back to the list'))];
+  : [empty(explainRefusal(error), place().path.length > 1 && anchor(link(place().path[0]), 'Back to the list'))];
 
 async function show() {
   session.drawing.abort();
