@@ -1,7 +1,6 @@
 //! Resets the offsets of a group, and tells beforehand what that would change.
 
 use hyper::StatusCode;
-use ottla_client::ClientError;
 use ottla_operations::groups::reset::{InternalTopics, Move, Plan, Position, Reset};
 use ottla_operations::groups::{Error, TopicScope};
 use ottla_security::acl::Operation;
