@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::produce_keys::says;
 use crate::produce_refusals::refuses;
 use crate::schemas::{AVRO, PROTOBUF, Registry, ZOE, base64};
-use crate::tools::Tools;
+use crate::tools::{Tools, finish};
 
 const CITY: &str = r#"{"type":"record","name":"Q","fields":[{"name":"name","type":"string"}]}"#;
 
@@ -258,7 +258,9 @@ fn a_registry_that_denies_access_does_not_turn_a_topics_schema_off() {
     registry.run("produce plain", "text").ok();
     for status in [401, 403] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let option = format!("--schema-registry http://{}", listener.local_addr().unwrap());
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let run =
+            |line| finish(registry.tools.command(line).env("OTTLA_SCHEMA_REGISTRY", &url), ZOE);
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
@@ -267,8 +269,8 @@ fn a_registry_that_denies_access_does_not_turn_a_topics_schema_off() {
                 let _ = write!(stream, "HTTP/1.1 {status} No\r\n{head}\r\n\r\n{body}");
             }
         });
-        refuses(&registry.run(&format!("produce t {option}"), ZOE), "recent values have a schema");
-        says(registry.run(&format!("produce plain {option}"), ZOE), "not compared");
+        refuses(&run("produce t"), "recent values have a schema");
+        says(run("produce plain"), "not compared");
     }
     assert_eq!(registry.out("consume t --count"), "1\n");
 }

@@ -175,15 +175,15 @@ fn a_dry_run_knows_that_deletion_is_disabled() {
 fn a_change_that_times_out_may_have_been_made() {
     let tools = Tools::start(&["ottla.faults.enable=true", "ottla.http.listener=127.0.0.1:0"]);
     tools.run("produce t", "v").ok();
-    tools.out("groups reset-offsets g --topic t --to-earliest");
+    tools.out("groups reset-offsets g --topic t --to-earliest --create --execute");
     for (api, line) in [
-        ("OffsetCommit", "groups reset-offsets g --topic t --to-latest"),
+        ("OffsetCommit", "groups reset-offsets g --topic t --to-latest --execute"),
         ("OffsetDelete", "groups delete-offsets g --topic t"),
         ("DeleteGroups", "groups delete g"),
         ("IncrementalAlterConfigs", "topics alter t -c retention.ms=1h"),
         ("DeleteTopics", "topics delete t"),
     ] {
-        tools.out(&format!("faults error {api} REQUEST_TIMED_OUT"));
+        tools.out(&format!("faults fail {api} REQUEST_TIMED_OUT"));
         let done = tools.run(&format!("{line} -X default.api.timeout.ms=2000"), "");
         let text = format!("{}{}", done.out, done.err);
         assert!(done.code == Some(1) && text.contains("may have been made"), "{done:?}");
