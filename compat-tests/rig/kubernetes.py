@@ -16,6 +16,7 @@ from rig.broker import free_ports
 from rig.software import sh
 from rig.steps import until
 
+# These are the latest versions on conda-forge.
 PACKAGES = ("kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "kubernetes-helm=4.2.0", "etcd=3.4.16")
 CONTROLLERS = "statefulset,endpointslice,disruption,garbagecollector,serviceaccount,pvc-protection"
 NAMESPACE = "shop"
