@@ -284,7 +284,9 @@ fn a_dry_run_names_the_partitions_that_take_no_records() {
     run("produce source", "v").ok();
     cluster.act("kill", 3);
     until(|| run("produce t --dry-run", "v").err.contains("writes fail in 2 partitions"));
-    assert!(!run("produce t --dry-run -X acks=1", "v").err.contains("writes fail"));
+    for option in ["-X acks=1", "-p 0"] {
+        assert!(!run(&format!("produce t --dry-run {option}"), "v").err.contains("writes fail"));
+    }
     // A record without a key does not wait for the keys of the offline partition.
     let copy = run("copy source alone --dry-run", "");
     assert!(copy.code == Some(0) && copy.err.contains("writes fail in 1 partition "), "{copy:?}");

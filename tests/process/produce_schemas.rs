@@ -270,6 +270,8 @@ fn a_registry_that_denies_access_does_not_turn_a_topics_schema_off() {
             }
         });
         refuses(&run("produce t"), "recent values have a schema");
+        run("copy plain t").fails(1, "recent values have a schema");
+        refuses(&run("produce t --message User"), &format!("status {status}"));
         says(run("produce plain"), "not compared");
     }
     assert_eq!(registry.out("consume t --count"), "1\n");

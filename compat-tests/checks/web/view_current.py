@@ -409,6 +409,9 @@ def a_write_is_in_doubt_only_if_it_can_be_stored(visit: Visit) -> None:
         page.use("Resend all")
         page.fill(name="shaky")
         page.see("At present, writes fail in 1 partition")
+        tool(binary, "faults", "--url", f"http://{ready['control']}", "restart-node", "3")
+        wait("the end of the warning", lambda: "writes fail" not in page.browser.text())
+        page.see("will be written to shaky")
 
 
 def a_topic_names_the_brokers_with_their_own_defaults(visit: Visit) -> None:

@@ -71,6 +71,9 @@ pub struct SchemaVersion {
     pub schema: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub references: Option<Vec<SchemaReference>>,
+    /// This version of the subject is soft-deleted.
+    #[serde(default, skip_serializing)]
+    pub deleted: Option<bool>,
 }
 
 fn default_type() -> String {

@@ -22,7 +22,7 @@ pub const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The schema that a record was written with.
 pub struct WriterSchema {
     pub schema: Schema,
-    /// A subject and version that have it, if the registry tells.
+    /// A subject and version that have it, if the registry names one that is not deleted.
     pub version: Option<(String, i32)>,
     text_bytes: usize,
 }
@@ -193,7 +193,8 @@ impl<'t> Decoder<'t> {
     fn fetch(&self, part: Part, id: SchemaId) -> Result<WriterSchema, RegistryError> {
         let found = self.registry.by_id(id, Some(&self.subject(part)))?;
         let (schema, text_bytes) = self.registry.load(&found)?;
-        Ok(WriterSchema { schema, version: found.subject.zip(found.version), text_bytes })
+        let version = found.subject.zip(found.version).filter(|_| found.deleted != Some(true));
+        Ok(WriterSchema { schema, version, text_bytes })
     }
 
     fn remember(&mut self, key: (Part, SchemaId), lookup: Lookup) {

@@ -28,6 +28,8 @@ pub(super) struct Subjects<'p> {
     pub registry: Option<RegistryClient<'p>>,
     /// The registry has failed in this way, and the user has not been told yet.
     failure: Option<RegistryError>,
+    /// The registry was dropped for this reason.
+    outage: Option<String>,
     /// The registry has refused to show the topic's subjects, for this reason.
     denial: Option<String>,
     /// These say for keys and values whether the topic has a subject, once that was asked.
@@ -52,6 +54,7 @@ impl<'p> Subjects<'p> {
         Self {
             registry,
             failure: None,
+            outage: None,
             denial: None,
             exist: [None; 2],
             lacks_schema: [false; 2],
@@ -65,8 +68,15 @@ impl<'p> Subjects<'p> {
     }
 
     pub fn fail(&mut self, error: RegistryError) {
-        self.registry.take_if(|_| error.is_outage());
+        if self.registry.take_if(|_| error.is_outage()).is_some() {
+            self.outage = Some(error.to_string());
+        }
         self.failure = Some(error).filter(|it| !it.is_missing());
+    }
+
+    /// Returns true if the registry has refused to show the topic's subjects.
+    pub fn is_denied(&self) -> bool {
+        self.denial.is_some()
     }
 
     /// Returns true if the registry confirms the subject `TOPIC-key` or `TOPIC-value`.
@@ -140,7 +150,7 @@ impl WritePlan<'_> {
     }
 
     /// Fails if the registry hides the subjects, and the topic's records show that this part has a schema.
-    fn judge_denial(&mut self, producer: &mut Producer, part: Part) -> Result<()> {
+    pub(super) fn judge_denial(&mut self, producer: &mut Producer, part: Part) -> Result<()> {
         let Some(denial) = &self.subjects.denial else { return Ok(()) };
         let recent = self.topic.recent(producer)?;
         let has_schema = recent.ids[part as usize].values().any(Option::is_some);
@@ -331,9 +341,16 @@ impl WritePlan<'_> {
         is_required: bool,
     ) -> Result<Option<String>> {
         let (topic, subjects) = (&self.topic.name, &mut self.subjects);
-        let found = match &subjects.registry {
-            Some(registry) => subjects.types.get(registry, topic, part, name),
-            None => Ok(None),
+        let found = match (&subjects.registry, &subjects.outage) {
+            (Some(registry), _) => subjects.types.get(registry, topic, part, name),
+            (None, Some(outage)) if is_required => {
+                let outage = outage.trim_end_matches('.');
+                let reason =
+                    format!("the schema of the type {name:.200} cannot be found: {outage}");
+                return Err(Problem::RegistryDown.error(reason));
+            }
+            (None, Some(_)) if self.options.expects_registry => return Ok(None),
+            (None, _) => Ok(None),
         };
         let reason = match found {
             Ok(Some((subject, _))) => return Ok(Some(subject.clone())),

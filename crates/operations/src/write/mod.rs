@@ -223,7 +223,7 @@ impl<'p> WritePlan<'p> {
 
     /// Returns a sentence for a preview if some partitions of the topic take no records at present.
     pub fn outage(&mut self, producer: &mut Producer) -> Result<Option<String>> {
-        let count = self.topic.unavailable_partitions(producer)?;
+        let count = self.topic.unavailable_partitions(producer, self.options.partition)?;
         Ok((count > 0).then(|| {
             format!(
                 "At present, writes fail in {} without a leader or with fewer replicas in sync than min.insync.replicas.",

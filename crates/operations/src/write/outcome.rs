@@ -88,7 +88,8 @@ impl fmt::Display for Choice {
                 part.name()
             ),
             Self::UncheckedSubjects(reason) => {
-                format!("The records were not compared with the topic's subjects: {reason}")
+                let reason = reason.trim_end_matches('.');
+                format!("The records were not compared with the topic's subjects: {reason}.")
             }
             Self::UnreadConfigs => "You may not read the topic's configs, so the records were not checked against them.".into(),
             Self::MoreTombstones(count) => {

@@ -105,10 +105,15 @@ impl WritePlan<'_> {
         }
         let has_subject = self.subjects.has(name, part);
         self.judge_registry()?;
-        if !has_subject
-            || origins(&input.record.headers).iter().any(|it| it.topic == self.topic.name)
-            || self.is_plain(producer, part)?
-        {
+        let is_dead_letter =
+            || origins(&input.record.headers).iter().any(|it| it.topic == self.topic.name);
+        if !has_subject && !self.subjects.is_denied() || is_dead_letter() {
+            return Ok(());
+        }
+        if !has_subject {
+            return self.judge_denial(producer, part);
+        }
+        if self.is_plain(producer, part)? {
             return Ok(());
         }
         self.findings.refuse(Problem::MixedSchemas(part), || {

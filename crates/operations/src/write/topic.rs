@@ -344,8 +344,12 @@ impl Topic {
         if self.is_new { Ok(usize::MAX) } else { Ok(self.configs(producer)?.max_message_bytes) }
     }
 
-    /// Counts the partitions that would refuse the producer's records now.
-    pub fn unavailable_partitions(&mut self, producer: &mut Producer) -> Result<usize> {
+    /// Counts the partitions that would refuse the producer's records now. If `only` is given, no other counts.
+    pub fn unavailable_partitions(
+        &mut self,
+        producer: &mut Producer,
+        only: Option<i32>,
+    ) -> Result<usize> {
         if self.is_new {
             return Ok(0);
         }
@@ -355,7 +359,7 @@ impl Topic {
         let unavailable = topics.iter().flat_map(|it| &it.partitions).filter(|it| {
             it.leader_id < 0 || it.isr_nodes.len() < minimum.min(it.replica_nodes.len())
         });
-        Ok(unavailable.count())
+        Ok(unavailable.filter(|it| only.is_none_or(|index| index == it.partition_index)).count())
     }
 
     pub fn timestamps(&mut self, producer: &mut Producer) -> Result<(Timestamps, AcceptedTimes)> {

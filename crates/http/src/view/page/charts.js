@@ -52,7 +52,7 @@ export const goneBadge = gone => gone > 0 && badge(String(goneText(gone)), 'warn
 
 /** @type {(history: Minutes) => Content} */
 export const uncounted = ({ missing }) => missing.length > 0
-  && small(`This leaves out broker ${missing.join(', ')}, which ${missing.length > 1 ? 'are' : 'is'} down or without a web UI.`);
+  && small(`This leaves out ${missing.length > 1 ? 'brokers' : 'broker'} ${missing.join(', ')}, which ${missing.length > 1 ? 'are' : 'is'} down or without a web UI.`);
 
 /** @type {(history: Minutes, ...measures: string[]) => Content} */
 export const charts = (history, ...measures) => history

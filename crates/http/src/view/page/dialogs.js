@@ -58,9 +58,10 @@ export const opener = (label, open, more) => button(label, () => Promise.resolve
 // It cannot be confirmed before that is shown for the current values, and an error in it is shown in its place. It can note
 // in `shown` what it has promised, which `send` then gets. Both get a task, with which long work shows its progress and
 // learns that it is to stop. If `send` needs nothing from the preview and checks everything itself, a dialog
-// `isImmediate`: it can be confirmed at any time, as by Enter right after typing.
+// `isImmediate`: it can be confirmed at any time, as by Enter right after typing. The preview of a dialog that `writesRecords` is
+// repeated when partitions lose or regain replicas.
 /** @type {(title: string, options: Dialog) => void} */
-export function dialog(title, { fields = [], preview, isImmediate, confirm, isDestructive, send }) {
+export function dialog(title, { fields = [], preview, isImmediate, writesRecords, confirm, isDestructive, send }) {
   if (document.querySelector('dialog[open]')) return;
   const effect = element('div', { class: 'effect', 'aria-live': 'polite' });
   const failure = element('div', { role: 'alert' });
@@ -166,6 +167,8 @@ export function dialog(title, { fields = [], preview, isImmediate, confirm, isDe
     }
   }
 
+  // The report of a failed write must stay, and with it the disabled button.
+  if (writesRecords) box.addEventListener('health', () => failure.hasChildNodes() || changed(0));
   document.body.append(box);
   changed(0);
   box.showModal();

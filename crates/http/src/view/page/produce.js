@@ -201,6 +201,7 @@ export async function sendAgain(topic, record) {
       const returns = originsOf(record).some(one => one.topic === values.name && one.partition === partition);
       return [small(`It ${partition === record.partition ? 'stays in' : returns ? 'returns to' : 'goes to'} partition ${partition}.`), outage && problem(outage)];
     },
+    writesRecords: true,
     confirm: 'Send',
     send: async values => {
       const { key, value, ...rest } = values;
@@ -244,6 +245,7 @@ export function deleteKey(topic, { key, headers, partition }) {
         outage && problem(outage),
       ];
     },
+    writesRecords: true,
     confirm: 'Write tombstone',
     isDestructive: true,
     send: async () => {

@@ -164,6 +164,7 @@ export async function sendAllAgain(topic, selected) {
         consentTo(doubts),
       ];
     },
+    writesRecords: true,
     confirm: 'Send',
     // A stop waits for the request in flight, so that the count is exact.
     send: (_, { name, total, anyway }, task) => withProgress(name, Number(total), task, wrote => copySteps({ ...query, name, anyway }, previewed, task.signal, step => {

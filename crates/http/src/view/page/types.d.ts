@@ -11,7 +11,7 @@ type FieldOptions = Partial<Record<'type' | 'value' | 'placeholder' | 'list' | '
 type Task = { signal: AbortSignal; progress: (text: string, done: number, total: number) => void };
 type Dialog = {
   fields?: Content[]; preview?: (values: Values, shown: Values, task: Task) => Content | Promise<Content>; confirm: string; isDestructive?: boolean;
-  isImmediate?: boolean;
+  isImmediate?: boolean; writesRecords?: boolean;
   send: (values: Values, shown: Values, task: Task) => void | Promise<string>;
 };
 type PlanDialog = Pick<Dialog, 'fields' | 'confirm' | 'isDestructive'> & { request: (values: Values) => Query; note?: string; done: (values: Values) => string };

@@ -110,6 +110,7 @@ export async function upload(name) {
         element('pre', { class: 'card code' }, first),
       ];
     },
+    writesRecords: true,
     confirm: 'Upload',
     send: (values, { total, ...checked }, task) => withProgress(name, Number(total), task, wrote => sendPieces(picked(), { ...fieldsOf(values), ...checked }, task.signal, step => {
       wrote(step.count, step.read < Number(total) ? `record ${step.read + 1}` : '');
