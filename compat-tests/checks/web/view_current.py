@@ -5,6 +5,7 @@ Each page must follow the broker without a reload, and say nothing that has stop
 import argparse
 import base64
 import json
+import re
 import subprocess
 import tempfile
 import time
@@ -717,6 +718,25 @@ def an_open_record_follows_its_subject(visit: Visit) -> None:
     wait("the end of the link", lambda: "labelled-value" not in visit.browser.text())
 
 
+def a_preview_follows_another_clients_change(visit: Visit) -> None:
+    visit.broker.run("topics create growing --partitions 4")
+    visit.go("topics/growing/partitions", "Add partitions")
+    visit.use("Add partitions")
+    visit.fill(partitions="8")
+    visit.see("from 4 to 8")
+    visit.broker.run("topics alter growing --partitions 6")
+    visit.see("has changed to 6")
+
+
+def charts_name_a_broker_that_has_lost_its_history(visit: Visit) -> None:
+    with own_cluster(visit) as (page, ready):
+        page.go("topics", "Records in / s")
+        wait("some history", lambda: re.search(r"in the last [2-9]\d s", page.browser.text()))
+        refute("leave out", page.browser.text())
+        tool(software.ottla(), "faults", "--url", f"http://{ready['control']}", "restart-node", "3")
+        page.see("the peaks leave out broker 3")
+
+
 STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_what_it_lacks, schemas_and_security_follow_other_clients,
          a_live_tail_keeps_its_records_for_a_filter, faults_list_a_held_request, faults_list_a_request_that_another_node_holds,
          faults_say_which_requests_were_dropped, the_hint_to_skip_a_record_ends_with_the_skip, a_topic_shows_its_refused_requests,
@@ -730,7 +750,8 @@ STEPS = [a_short_list_of_records_follows_its_topic, a_long_list_of_records_says_
          a_topic_has_no_writers_and_refusals_from_before_its_creation, a_group_has_nothing_of_its_predecessor, a_mark_does_not_wait_for_an_earlier_transaction,
          a_replay_writes_only_what_its_preview_has_promised, each_preview_of_a_replay_counts_what_is_committed_by_then,
          a_topic_names_the_brokers_with_their_own_defaults, produce_reports_the_brokers_count, a_deleted_partition_is_not_offline,
-         a_change_that_times_out_may_have_been_made, an_open_record_follows_its_subject,
+         a_change_that_times_out_may_have_been_made, an_open_record_follows_its_subject, a_preview_follows_another_clients_change,
+         charts_name_a_broker_that_has_lost_its_history,
          a_long_list_says_that_its_topic_was_compacted, a_hint_ends_with_the_state_that_it_describes, records_appear_when_the_right_is_granted,
          records_are_decoded_once_their_schema_is_registered, a_filter_misses_no_record_while_the_registry_fails]
 

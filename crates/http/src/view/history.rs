@@ -9,6 +9,9 @@ use serde::Serialize;
 
 use super::{Refusal, Source};
 
+/// Brokers that have started together can differ by this many points.
+const START_SPREAD: usize = 2;
+
 #[derive(Serialize)]
 pub struct History {
     #[serde(flatten)]
@@ -17,6 +20,8 @@ pub struct History {
     step: u64,
     /// The brokers that are not counted: they are down, or have no web UI.
     missing: Vec<i32>,
+    /// The brokers that lack the earlier points, as after a restart.
+    recent: Vec<i32>,
 }
 
 pub fn describe(source: &Source<'_>, mut query: Query) -> Result<History, Refusal> {
@@ -34,11 +39,11 @@ pub fn describe(source: &Source<'_>, mut query: Query) -> Result<History, Refusa
     let requests = others.map(|it| (it.id, request.clone())).collect();
     let responses = source.runtime.block_on(source.others.call(parts, &source.image, requests));
     let mut report = source.runtime.block_on(Report::of(parts, query));
-    let mut counted = vec![parts.node_id];
+    let mut counted = vec![(parts.node_id, points(&report))];
     for (id, DescribeClusterResponse { unknown_tagged_fields: fields, .. }) in responses {
         let field = fields.iter().find(|it| it.tag == TAG);
         let other = field.and_then(|it| serde_json::from_slice::<Report>(&it.data).ok());
-        counted.extend(other.as_ref().filter(|it| it.has_history).map(|_| id));
+        counted.extend(other.as_ref().filter(|it| it.has_history).map(|it| (id, points(it))));
         report.add(other.unwrap_or_default());
     }
     let may_see_group = |name: &str| source.allows(Operation::Describe, ResourceType::Group, name);
@@ -51,6 +56,13 @@ pub fn describe(source: &Source<'_>, mut query: Query) -> Result<History, Refusa
         it.topic.as_deref().is_none_or(|name| source.may_describe_topic(name))
             && it.group.as_deref().is_none_or(may_see_group)
     });
-    let missing = source.image.brokers.keys().filter(|id| !counted.contains(id));
-    Ok(History { report, step: STEP.as_secs(), missing: missing.map(|id| id.0).collect() })
+    let missing = source.image.brokers.keys().filter(|id| counted.iter().all(|it| it.0 != **id));
+    let missing = missing.map(|id| id.0).collect();
+    let recent = counted.iter().filter(|it| it.1 + START_SPREAD < points(&report));
+    let recent = recent.map(|(id, _)| id.0).collect();
+    Ok(History { report, step: STEP.as_secs(), missing, recent })
+}
+
+fn points(report: &Report) -> usize {
+    report.series.get(&Measure::Requests).map_or(0, Vec::len)
 }

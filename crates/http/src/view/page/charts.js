@@ -50,13 +50,17 @@ export const goneText = gone => gone > 0 && `${number(gone)} deleted unread`;
 /** @type {(gone: number) => Content} */
 export const goneBadge = gone => gone > 0 && badge(String(goneText(gone)), 'warning');
 
+/** @type {(ids: number[]) => string} */
+const brokers = ids => `${ids.length > 1 ? 'brokers' : 'broker'} ${ids.join(', ')}`;
+
 /** @type {(history: Minutes) => Content} */
 export const uncounted = ({ missing }) => missing.length > 0
-  && small(`This leaves out ${missing.length > 1 ? 'brokers' : 'broker'} ${missing.join(', ')}, which ${missing.length > 1 ? 'are' : 'is'} down or without a web UI.`);
+  && small(`This leaves out ${brokers(missing)}, which ${missing.length > 1 ? 'are' : 'is'} down or without a web UI.`);
 
 /** @type {(history: Minutes, ...measures: string[]) => Content} */
 export const charts = (history, ...measures) => history
-  && element('section', { 'aria-label': 'The last minutes' }, element('div', { class: 'charts' }, measures.map(one => chart(one, history))), uncounted(history));
+  && element('section', { 'aria-label': 'The last minutes' }, element('div', { class: 'charts' }, measures.map(one => chart(one, history))), uncounted(history),
+    history.recent.length > 0 && small(` The earlier points and the peaks leave out ${brokers(history.recent)}, because a broker’s history begins with its start.`));
 
 /** @type {(hint: Hint) => HTMLElement} */
 function hint({ kind, client_id: client, text, topic, group, time_ms: at, count: times, is_refusal: isRefusal, is_past: isPast }) {

@@ -58,8 +58,8 @@ export const opener = (label, open, more) => button(label, () => Promise.resolve
 // It cannot be confirmed before that is shown for the current values, and an error in it is shown in its place. It can note
 // in `shown` what it has promised, which `send` then gets. Both get a task, with which long work shows its progress and
 // learns that it is to stop. If `send` needs nothing from the preview and checks everything itself, a dialog
-// `isImmediate`: it can be confirmed at any time, as by Enter right after typing. The preview of a dialog that `writesRecords` is
-// repeated when partitions lose or regain replicas.
+// `isImmediate`: it can be confirmed at any time, as by Enter right after typing, and its preview follows the cluster. The preview
+// of a dialog that `writesRecords` can take long, so it is repeated only when partitions lose or regain replicas.
 /** @type {(title: string, options: Dialog) => void} */
 export function dialog(title, { fields = [], preview, isImmediate, writesRecords, confirm, isDestructive, send }) {
   if (document.querySelector('dialog[open]')) return;
@@ -83,6 +83,7 @@ export function dialog(title, { fields = [], preview, isImmediate, writesRecords
   /** @type {Values} */
   let promised;
   let running = new AbortController();
+  let isPreviewing = false;
 
   function onclose() {
     clearTimeout(waiting);
@@ -119,6 +120,7 @@ export function dialog(title, { fields = [], preview, isImmediate, writesRecords
     if (!preview || form.ariaBusy) return;
     submit.disabled = !isImmediate;
     clearTimeout(waiting);
+    isPreviewing = true;
     const mine = waiting = setTimeout(async () => {
       /** @type {Values} */
       const shown = {};
@@ -126,8 +128,11 @@ export function dialog(title, { fields = [], preview, isImmediate, writesRecords
       const [nodes, isPossible] = await Promise.resolve().then(() => !isIncomplete && preview(values(), shown, newTask()))
         .then(all => [all, true], error => [problem(explain(error)), false]);
       if (mine !== waiting) return;
+      isPreviewing = false;
       promised = shown;
-      effect.replaceChildren(...element('div', {}, nodes).childNodes);
+      const fresh = element('div', {}, nodes);
+      // Otherwise a screen reader would read each repeated preview aloud.
+      if (!isImmediate || fresh.innerHTML !== effect.innerHTML) effect.replaceChildren(...fresh.childNodes);
       submit.disabled = !isPossible && !isImmediate;
     }, delay);
   }
@@ -169,6 +174,7 @@ export function dialog(title, { fields = [], preview, isImmediate, writesRecords
 
   // The report of a failed write must stay, and with it the disabled button.
   if (writesRecords) box.addEventListener('health', () => failure.hasChildNodes() || changed(0));
+  if (isImmediate) box.addEventListener('refresh', () => failure.hasChildNodes() || isPreviewing || changed(0));
   document.body.append(box);
   changed(0);
   box.showModal();

@@ -30,7 +30,7 @@ type Flow = { measure: string; topic: string; name: string; value: number; is_bo
 type Edge = { id: string; topic: string; name: string; reads: boolean; rate: number; lag: number; isBound?: boolean; gone?: number };
 type Hint = { kind: string; client_id: string; text: string; topic: string; group: string; time_ms: number; count: number; is_refusal: boolean; is_past: boolean };
 type Minutes = {
-  series: Record<string, number[]>; step: number; missing: number[]; flows: Flow[]; omitted_flows: number; notices: [number, string][]; hints: Hint[];
+  series: Record<string, number[]>; step: number; missing: number[]; recent: number[]; flows: Flow[]; omitted_flows: number; notices: [number, string][]; hints: Hint[];
   is_lag_bound: boolean;
 };
 type Setting = { name: string; value: string; secret: boolean; origin: string; description: string; own: boolean; editable: boolean };

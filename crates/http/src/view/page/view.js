@@ -56,7 +56,8 @@ async function watch() {
     const before = session.overview;
     const overview = session.overview = await get('overview', {}, AbortSignal.timeout(10000));
     const { counters, state, brokers: all, offline, underReplicated } = overview;
-    if (offline !== before?.offline || underReplicated !== before?.underReplicated) document.querySelector('dialog[open]')?.dispatchEvent(new Event('health'));
+    const hasOtherHealth = offline !== before?.offline || underReplicated !== before?.underReplicated;
+    document.querySelector('dialog[open]')?.dispatchEvent(new Event(hasOtherHealth ? 'health' : 'refresh'));
     showState(state.toLowerCase().replaceAll('_', ' '), counters && count(counters.connections, 'connection'));
     document.querySelectorAll('.faults').forEach(one => one.toggleAttribute('hidden', !overview.faults));
     byId('read-only').hidden = overview.writable;
