@@ -287,6 +287,8 @@ fn a_dry_run_names_the_partitions_that_take_no_records() {
     for option in ["-X acks=1", "-p 0"] {
         assert!(!run(&format!("produce t --dry-run {option}"), "v").err.contains("writes fail"));
     }
+    let impatient = "-X delivery.timeout.ms=1500 -X request.timeout.ms=1000";
+    run(&format!("produce alone --key k {impatient}"), "v").fails(1, "a partition has no leader");
     // A record without a key does not wait for the keys of the offline partition.
     let copy = run("copy source alone --dry-run", "");
     assert!(copy.code == Some(0) && copy.err.contains("writes fail in 1 partition "), "{copy:?}");

@@ -265,10 +265,15 @@ impl Topic {
         while let Some(outage) = self.recent(producer)?.key_outage() {
             let now = producer.client().clock().monotonic();
             if now >= *deadline.get_or_insert_with(|| now + producer.settings().delivery_timeout) {
+                let reason = match outage.code() {
+                    // Kafka's text claims that an election is under way.
+                    Some(ErrorCode::LeaderNotAvailable) => "a partition has no leader".into(),
+                    _ => outage.to_string(),
+                };
                 return Err(Problem::UnreadKeys.error(format!(
                     "the recent keys of {} cannot be read, so the partition of a key is unknown: {}",
                     self.name,
-                    outage.to_string().trim_end_matches('.')
+                    reason.trim_end_matches('.')
                 )));
             }
             producer.await_leaders()?;

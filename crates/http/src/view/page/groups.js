@@ -182,6 +182,7 @@ async function reset(name, partitions, chosen) {
       return [
         element('p', {}, first < moves.length && `The group goes back by ${count(moved(-1), 'offset')}, and skips ${number(moved(1))}. `,
           first > 0 && `The group has no offset yet in ${count(first, 'partition')}.`),
+        values.to === 'latest' && small(`These were the latest offsets at ${time(Date.now()).slice(11, 19)}. The group will still read the records that have arrived since.`),
         table('preview', [['Partition', null, '', one => `${one.topic}-${one.index}`], ['Old offset', null, 'number', one => number(one.old)],
           ['New offset', null, 'number', one => number(one.new)]], moves.slice(0, PREVIEWED)),
         moves.length > PREVIEWED && small(`and ${count(moves.length - PREVIEWED, 'more partition')}`),
