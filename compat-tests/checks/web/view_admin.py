@@ -343,7 +343,7 @@ def schemas_return_with_the_broker(visit: Visit) -> None:
         page.go("topics", "No topics yet")
         broker.stop()
         page.use("Schemas")
-        page.see("The broker is not responding. Back to the list")
+        page.expect(".empty b", ["The broker is not responding."])
         broker.start()
         page.see("No subjects yet")
 

@@ -646,7 +646,7 @@ def pages_say_that_a_registry_fails(visit: Visit) -> None:
         registry.behavior = ["GET"]
         page.go("topics/far", "not decoded")
         page.use("Schemas")
-        page.see("Loading…", "Back to the list")
+        page.see("Loading…", "has not responded")
         registry.behavior = 500
         page.go("topics/far", "not decoded")
         registry.behavior = 200
