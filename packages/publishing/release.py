@@ -89,9 +89,9 @@ class Release:
             shutil.copy(ROOT / name, directory / name)
         crate, root = self.names.crate, directory / "Cargo.toml"
         source = "" if registry == "crates-io" else f' registry = "{registry}",'
-        replace(root, r"^(ottla(-\w+) = \{)(?= path)", rf'\1 package = "{crate}\2",{source}')
-        replace(root, r"^ottla(?=(-\w+)?\.opt-level)", crate)
-        replace(directory / "Cargo.lock", r'"ottla(?=(-\w+)?")', f'"{crate}')
+        replace(root, r"^(ottla(-[\w-]+) = \{)(?= path)", rf'\1 package = "{crate}\2",{source}')
+        replace(root, r"^ottla(?=(-[\w-]+)?\.opt-level)", crate)
+        replace(directory / "Cargo.lock", r'"ottla(?=(-[\w-]+)?")', f'"{crate}')
         renamed = []
         for manifest in [root, *directory.glob("crates/*/Cargo.toml")]:
             text = manifest.read_text()
