@@ -90,7 +90,7 @@ fn records_older_than_the_retention_are_refused_with_the_remedy() {
     tools.out("topics create t");
     let old = "{\"value\":\"new\"}\n{\"value\":\"v\",\"timestamp\":1600000000000}\n".to_owned();
     let refused = tools.run("produce t --json", &old);
-    refused.fails(1, "Line 2: it is older than");
+    refused.fails(1, "Line 2: the record is older than");
     assert_eq!(tools.out("consume t -e"), "");
     tools.run("produce t --json --allow old-timestamps", &old).ok();
     tools.out(refused.err.split('`').nth(1).unwrap().trim_start_matches("ottla "));
