@@ -87,7 +87,7 @@ def a_banner_and_then_only_news(binary: Path) -> None:
             broker.run(command)
             terminal.see(line)
         expect(r'full log.\n\S+ Created topic "greetings" with 1 partition\n.*now has.*\n.*Stabilized group "readers".*\n.*is empty.*\n'
-               r'.*assigned 3 partitions.*\n.*has left\n.*Deleted topic "greetings"\n\Z', terminal.text())
+               r'.*assignment; partitions: 3,.*\n.*has left\n.*Deleted topic "greetings"\n\Z', terminal.text())
         broker.run("topics create prices -c cleanup.policy=compact")
         broker.run("verifiable-producer --topic prices --max-messages 1")
         terminal.see("Refused: Produce")
