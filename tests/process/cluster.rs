@@ -279,14 +279,17 @@ fn a_dry_run_names_the_partitions_that_take_no_records() {
     run("topics create t --replica-assignment 1:2,1:3,3:1 -c min.insync.replicas=2", "").ok();
     run("topics create alone --replica-assignment 1,3", "").ok();
     run("produce alone -p 0", "v").ok();
-    assert!(!run("produce t --dry-run", "v").err.contains("writes fail"));
+    let has_no_warning = |option: &str| {
+        let done = run(&format!("produce t --dry-run {option}"), "v");
+        assert!(done.code == Some(0) && !done.err.contains("writes fail"), "{done:?}");
+    };
+    has_no_warning("");
     run("topics create source --replica-assignment 1", "").ok();
     run("produce source", "v").ok();
     cluster.act("kill", 3);
     until(|| run("produce t --dry-run", "v").err.contains("writes fail in 2 partitions"));
-    for option in ["-X acks=1", "-p 0"] {
-        assert!(!run(&format!("produce t --dry-run {option}"), "v").err.contains("writes fail"));
-    }
+    has_no_warning("-X acks=1");
+    has_no_warning("-p 0");
     let impatient = "-X delivery.timeout.ms=1500 -X request.timeout.ms=1000";
     run(&format!("produce alone --key k {impatient}"), "v").fails(1, "a partition has no leader");
     // A record without a key does not wait for the keys of the offline partition.
