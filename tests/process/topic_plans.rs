@@ -180,6 +180,7 @@ fn a_change_that_times_out_may_have_been_made() {
         ("OffsetCommit", "groups reset-offsets g --topic t --to-latest --execute"),
         ("OffsetDelete", "groups delete-offsets g --topic t"),
         ("DeleteGroups", "groups delete g"),
+        ("DeleteGroups", "groups delete g --json"),
         ("IncrementalAlterConfigs", "topics alter t -c retention.ms=1h"),
         ("DeleteTopics", "topics delete t"),
     ] {
@@ -187,6 +188,25 @@ fn a_change_that_times_out_may_have_been_made() {
         let done = tools.run(&format!("{line} -X default.api.timeout.ms=2000"), "");
         let text = format!("{}{}", done.out, done.err);
         assert!(done.code == Some(1) && text.contains("may have been made"), "{done:?}");
-        assert!(!text.contains("was not deleted") && !text.contains("not changed"), "{done:?}");
+        let denials = ["was not deleted", "cannot be deleted", "not changed"];
+        assert!(!denials.iter().any(|it| text.contains(it)), "{done:?}");
+    }
+    let done = tools.run("consumer-groups --delete --group g", "");
+    assert!(format!("{}{}", done.out, done.err).contains("may have been made"), "{done:?}");
+}
+
+#[test]
+fn a_step_of_apply_that_times_out_may_have_been_made() {
+    let tools = Tools::start(&["ottla.faults.enable=true", "ottla.http.listener=127.0.0.1:0"]);
+    tools.out("topics create old");
+    let folder = tempfile::tempdir().unwrap();
+    for (api, topics) in [("CreateTopics", "new 1"), ("CreatePartitions", "old 2")] {
+        std::fs::write(folder.path().join("topics.txt"), topics).unwrap();
+        // The first request only validates the step.
+        tools.out(&format!("faults fail {api} REQUEST_TIMED_OUT --skip 1"));
+        let mut apply = tools.command("apply -X default.api.timeout.ms=2000");
+        let done = finish(apply.arg(folder.path()), "");
+        done.fails(1, "may have been made");
+        done.fails(1, "Only 0 of 1 changes are confirmed.");
     }
 }

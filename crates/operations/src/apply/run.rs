@@ -60,7 +60,9 @@ impl ApplyPlan {
         for (own, result) in topics::alter(&mut session.client, &steps, Mode::Run) {
             match result {
                 Ok(()) => own.iter().for_each(&mut *done),
-                Err(error) => failures.extend(self.races.judge(&own[0].action, error)?),
+                Err(error) => {
+                    failures.extend(self.races.judge(&own[0].action, error.after_change())?)
+                }
             }
         }
         if !failures.is_empty() {
@@ -121,7 +123,7 @@ impl ApplyPlan {
         }
         let mut failures = Vec::new();
         for (step, error) in errors {
-            failures.extend(self.races.judge(&step.action, error)?);
+            failures.extend(self.races.judge(&step.action, error.after_change())?);
         }
         if failures.is_empty() { Ok(may_lack_configs) } else { Err(ApplyError::Failed(failures)) }
     }

@@ -29,7 +29,8 @@ pub(super) fn steps(topics: &[String]) -> impl Iterator<Item = String> {
 pub(super) fn delete_topics(client: &mut Client, topics: &[String]) -> Vec<(String, ClientError)> {
     let results =
         requests::delete(client, &Vec::from_iter(topics.iter().map(String::as_str)), Mode::Run);
-    topics.iter().zip(results).filter_map(|(name, it)| Some((name.clone(), it.err()?))).collect()
+    let each = topics.iter().zip(results);
+    each.filter_map(|(name, it)| Some((name.clone(), it.err()?.after_change()))).collect()
 }
 
 /// Returns true if Kafka Streams would give this name to an internal topic of the group.

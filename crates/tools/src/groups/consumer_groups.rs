@@ -192,7 +192,7 @@ fn delete(
         match result {
             Ok(()) => deleted.push(*name),
             Err(error) if if_exists && error.code() == Some(ErrorCode::GroupIdNotFound) => {}
-            Err(error) => kept.push(((*name).to_owned(), error)),
+            Err(error) => kept.push(((*name).to_owned(), error.after_change())),
         }
     }
     if if_exists && deleted.is_empty() && kept.is_empty() {

@@ -39,10 +39,12 @@ pub fn delete(
         for group in &mut *deleted {
             group.internal_topics.retain(|topic| kept_topics.iter().all(|(it, _)| it != topic));
         }
-        let errors = kept
-            .iter()
-            .chain(&*kept_topics)
-            .map(|(name, it)| format!("'{name}' cannot be deleted. {it}"));
+        let errors = kept.iter().chain(&*kept_topics).map(|(name, error)| match error {
+            ClientError::Unconfirmed(_) => {
+                format!("The cluster has not confirmed the deletion of '{name}'. {error}")
+            }
+            _ => format!("'{name}' cannot be deleted. {error}"),
+        });
         let mut errors = Vec::from_iter(errors);
         errors.iter().for_each(|error| console.gap(error));
         errors.extend(refused_topics);
