@@ -92,7 +92,7 @@ def docker_run_in_dev_mode(names: Names) -> str:
 def start_passage(names: Names) -> str:
     """The first commands of the README."""
     if not names.repository:
-        return paragraphs(f"{UNPUBLISHED} You need Rust 1.100 and a C compiler, and the first build takes about eight minutes on two cores.",
+        return paragraphs(f"{UNPUBLISHED} You need Rust 1.100 and a C compiler, and the first build takes 8 to 15 minutes on two cores.",
                           code("cargo run --release -- --dev"),
                           "To put `ottla` on your `PATH`, run `cargo install --locked --path .`. Until then, type `target/release/ottla` for `ottla`.\n"
                           "With only Docker, run `docker compose up` instead.")
