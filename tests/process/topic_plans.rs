@@ -188,7 +188,7 @@ fn a_change_that_times_out_may_have_been_made() {
         let done = tools.run(&format!("{line} -X default.api.timeout.ms=2000"), "");
         let text = format!("{}{}", done.out, done.err);
         assert!(done.code == Some(1) && text.contains("may have been made"), "{done:?}");
-        let denials = ["was not deleted", "cannot be deleted", "not changed"];
+        let denials = ["was not deleted", "not be deleted", "not changed"];
         assert!(!denials.iter().any(|it| text.contains(it)), "{done:?}");
     }
     let done = tools.run("consumer-groups --delete --group g", "");
@@ -200,13 +200,18 @@ fn a_step_of_apply_that_times_out_may_have_been_made() {
     let tools = Tools::start(&["ottla.faults.enable=true", "ottla.http.listener=127.0.0.1:0"]);
     tools.out("topics create old");
     let folder = tempfile::tempdir().unwrap();
-    for (api, topics) in [("CreateTopics", "new 1"), ("CreatePartitions", "old 2")] {
+    for (api, topic, topics) in
+        [("CreateTopics", "new", "new 1\nother 1"), ("CreatePartitions", "old", "old 2\nother 2")]
+    {
         std::fs::write(folder.path().join("topics.txt"), topics).unwrap();
-        // The first request only validates the step.
-        tools.out(&format!("faults fail {api} REQUEST_TIMED_OUT --skip 1"));
+        // The first request only validates the steps.
+        tools.out(&format!("faults fail {api} REQUEST_TIMED_OUT --topic {topic} --skip 1"));
         let mut apply = tools.command("apply -X default.api.timeout.ms=2000");
         let done = finish(apply.arg(folder.path()), "");
-        done.fails(1, "may have been made");
-        done.fails(1, "Only 0 of 1 changes are confirmed.");
+        assert!(done.code == Some(1) && done.out.contains("other"), "{done:?}");
+        let name = format!("topic {topic}: ");
+        for text in [&name, "may have been made", "Only 1 of 2 changes are confirmed."] {
+            assert!(done.err.contains(text), "{done:?}");
+        }
     }
 }

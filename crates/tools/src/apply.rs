@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum};
-use ottla_client::ClientError;
 use ottla_client::producer::ProducerSettings;
 use ottla_config::seed::listed;
 use ottla_formats::apply::Risk;
@@ -97,10 +96,8 @@ impl Tool for Options {
             return Err(Failure::message("Nothing was changed."));
         }
         result.map_err(|error| {
-            let is_open = matches!(error, ApplyError::Client(ClientError::Unconfirmed(_)));
-            let state = if is_open { "are confirmed" } else { "were made" };
             let error = failure(error, console);
-            Failure::Message(format!("{error}\nOnly {count} of {total} changes {state}."))
+            Failure::Message(format!("{error}\nOnly {count} of {total} changes are confirmed."))
         })?;
         console.note(&summary(count, &outcome, self.dry_run));
         Ok(())

@@ -90,7 +90,7 @@ pub enum ApplyError {
     /// The plan cannot run, or the rest of it cannot since somebody else has changed the cluster.
     #[error("The cluster cannot be brought up to the folder.")]
     Refused(Vec<Refusal>),
-    /// The brokers have refused steps that they had validated. Each has a sentence with the reason.
+    /// The brokers have refused steps that they had validated, or not confirmed them. Each has a sentence with the reason.
     #[error("{}.", .0.join(".\n"))]
     Failed(Vec<String>),
     /// A new topic lacks some of its records.

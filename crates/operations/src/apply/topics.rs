@@ -46,14 +46,16 @@ impl Races {
         wait_for_partition_counts(client, &all.map(|(name, count)| (&**name, *count)).collect());
     }
 
-    /// Judges the error of a step. Returns a sentence if the step is refused, and nothing if it has lost a race.
-    /// A step can lose only once, because the next plan sees the winner's result.
+    /// Judges the error of a step. Returns a sentence if the step is refused or unconfirmed, and nothing if it
+    /// has lost a race. A step can lose only once, because the next plan sees the winner's result.
     pub fn judge(
         &mut self,
         action: &Action,
         error: ClientError,
     ) -> Result<Option<String>, ClientError> {
-        let ClientError::Refused(_) = error else { return Err(error) };
+        let (ClientError::Refused(_) | ClientError::Unconfirmed(_)) = error else {
+            return Err(error);
+        };
         let topic = action.topic().unwrap_or_default();
         let is_race = match (action, error.code()) {
             (Action::CreateTopic(_), Some(ErrorCode::TopicAlreadyExists)) => {
@@ -64,7 +66,11 @@ impl Races {
             }
             _ => false,
         };
-        let verb = if matches!(action, Action::CreateTopic(_)) { "create" } else { "change" };
+        let verb = match (&error, action) {
+            (ClientError::Unconfirmed(_), _) => "confirm the step for",
+            (_, Action::CreateTopic(_)) => "create",
+            _ => "change",
+        };
         let reason = error.to_string();
         Ok((!is_race)
             .then(|| format!("Cannot {verb} topic {topic}: {}", reason.trim_end_matches('.'))))

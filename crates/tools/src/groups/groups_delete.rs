@@ -9,7 +9,7 @@ use ottla_protocol::ErrorCode;
 use super::group_options::print_error;
 use super::refusals::explained;
 use crate::changes::ChangeOptions;
-use crate::{Console, Failure};
+use crate::{Console, Failure, Spelling};
 
 /// Deletes groups, or prints what would be deleted.
 pub fn delete(
@@ -40,9 +40,7 @@ pub fn delete(
             group.internal_topics.retain(|topic| kept_topics.iter().all(|(it, _)| it != topic));
         }
         let errors = kept.iter().chain(&*kept_topics).map(|(name, error)| match error {
-            ClientError::Unconfirmed(_) => {
-                format!("The cluster has not confirmed the deletion of '{name}'. {error}")
-            }
+            ClientError::Unconfirmed(_) => unconfirmed(name, error),
             _ => format!("'{name}' cannot be deleted. {error}"),
         });
         let mut errors = Vec::from_iter(errors);
@@ -78,6 +76,10 @@ pub fn print_groups(
     }
     print_error(console, &format!("Deletion of some {name} groups failed:"))?;
     for (group, error) in kept {
+        if console.spelling == Spelling::Ottla && matches!(error, ClientError::Unconfirmed(_)) {
+            console.error(&format!("* {}", unconfirmed(group, error)))?;
+            continue;
+        }
         let reason = match (kind, error.code() == Some(ErrorCode::GroupIdNotFound)) {
             (GroupType::Share, true) => format!("Group '{group}' is not a share group."),
             (GroupType::Streams, true) => {
@@ -92,6 +94,10 @@ pub fn print_groups(
         writeln!(console.out, "\nThese {name} groups were deleted successfully: {deleted}{end}")?;
     }
     Ok(())
+}
+
+fn unconfirmed(name: &str, error: &ClientError) -> String {
+    format!("The cluster has not confirmed the deletion of '{name}'. {error}")
 }
 
 fn print_topics(outcome: &Outcome, console: &mut Console<'_>) -> Result<(), Failure> {
