@@ -14,7 +14,8 @@ use crate::tools::{Tools, finish, ottla};
 
 /// Starts a broker on which the group `g` has read one of three records in `t-0`, and none in `t-1`.
 fn with_group() -> Tools {
-    let tools = Tools::with_topic();
+    let tools = Tools::start(&["ottla.faults.enable=true", "ottla.http.listener=127.0.0.1:0"]);
+    tools.out("topics create t -p 3");
     for partition in 0..2 {
         tools.run(&format!("produce t -p {partition}"), "a\nb\nc\n").ok();
     }
@@ -121,6 +122,14 @@ fn a_deletion_can_be_repeated_and_no_tip_widens_it() {
 }
 
 #[test]
+fn a_deletion_whose_response_is_lost_succeeds() {
+    let tools = with_group();
+    tools.out("faults lose-response DeleteGroups --times 1");
+    assert_eq!(tools.json("groups delete g")["groups"], json!(["g"]));
+    assert_eq!(tools.json("groups list"), json!([]));
+}
+
+#[test]
 fn a_reset_from_a_file_takes_the_lines_that_are_asked_for() {
     let tools = with_group();
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -184,8 +193,18 @@ fn a_streams_group_loses_only_its_internal_topics() {
     tools.out("streams-groups delete-offsets g --all-input-topics");
     tools.out(&format!("{} --delete-all-internal-topics", reset.replace(" g ", " --all-groups ")));
     assert_eq!(tools.out("topics list --exclude-internal"), "t\n");
+    let in_kafkas_words = reset.replace("reset-offsets g", "--reset-offsets --group g");
+    let mistyped =
+        tools.run(&format!("{in_kafkas_words} --delete-internal-topic g-x-changelog"), "");
+    assert!(format!("{}{}", mistyped.out, mistyped.err).contains("do not exist"), "{mistyped:?}");
     let other_type = "share-groups reset-offsets g --topic t --to-latest --create --dry-run";
     tools.run(other_type, "").fails(1, "is a streams group");
+    tools.out("topics create g-counts-changelog -p 3");
+    for api in ["DeleteGroups", "DeleteTopics"] {
+        tools.out(&format!("faults lose-response {api} --times 1"));
+    }
+    tools.out("streams-groups delete g --delete-all-internal-topics");
+    assert_eq!(tools.out("topics list --exclude-internal"), "t\n");
 }
 
 #[test]

@@ -8,6 +8,7 @@ use ottla_types::SortedSet;
 use super::{
     Error, Selection, describe, in_partitions, is_idle, is_missing, listed, progress, streams,
 };
+use crate::topics::requests::is_gone;
 
 /// What a deletion is to do.
 pub struct Deletion<'d> {
@@ -124,11 +125,11 @@ impl Plan {
         let results = delete_each(client, &Vec::from_iter(self.groups.iter().map(|it| &*it.name)));
         let mut outcome = Outcome { kept: self.kept, ..Outcome::default() };
         for (group, result) in self.groups.into_iter().zip(results) {
-            match result {
+            // The group has existed, so another client has deleted it, or a request whose response was lost.
+            match result.or_else(|error| is_missing(&error).ok_or(error)) {
                 Ok(()) => {
-                    outcome
-                        .kept_topics
-                        .extend(streams::delete_topics(client, &group.internal_topics));
+                    let failed = streams::delete_topics(client, &group.internal_topics).into_iter();
+                    outcome.kept_topics.extend(failed.filter(|(_, error)| !is_gone(error)));
                     outcome.deleted.push(group);
                 }
                 Err(error) => outcome.kept.push((group.name, error.after_change())),

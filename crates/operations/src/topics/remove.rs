@@ -7,7 +7,7 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 use ottla_types::{SortedMap, TopicId, TopicPartition};
 
-use super::requests::delete_exactly;
+use super::requests::{delete_exactly, is_gone};
 use super::{OPTIONAL_LOOKUP_TIMEOUT, protect_registry};
 use crate::change::Change;
 use crate::configs::{self, Resource};
@@ -109,8 +109,6 @@ impl Plan for DeletePlan {
         };
         let asked = Vec::from_iter(self.topics.0.iter().map(|topic| (name(topic), id(topic))));
         for (topic, result) in self.topics.0.iter().zip(delete_exactly(client, &asked, mode)) {
-            // The topic has existed, so another client has deleted it, or a request whose response was lost.
-            let is_gone = |it: &ClientError| it.code() == Some(ErrorCode::UnknownTopicOrPartition);
             let result = result.or_else(|error| is_gone(&error).ok_or(error));
             outcome.add(vec![change(topic, None)], result);
         }

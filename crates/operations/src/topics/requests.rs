@@ -199,6 +199,12 @@ pub fn delete(client: &mut Client, topics: &[&str], mode: Mode) -> Vec<Result<()
     delete_exactly(client, &Vec::from_iter(topics.iter().map(|name| (*name, None))), mode)
 }
 
+/// Returns true if a deletion has found no topic. If the cluster itself has named that topic before, another
+/// client has deleted it, or a request whose response was lost.
+pub(crate) fn is_gone(error: &ClientError) -> bool {
+    error.code() == Some(ErrorCode::UnknownTopicOrPartition)
+}
+
 /// Deletes topics. A topic that comes with an id is deleted only if it still has that id.
 pub(super) fn delete_exactly(
     client: &mut Client,
