@@ -321,6 +321,8 @@ fn a_key_waits_for_the_leaders_that_know_its_hash() {
     }
     says(run_on(&broker, "produce t -k a -X client.id=late", "v"), "librdkafka's hash");
     broker.faults().add_rule(away("Fetch")).unwrap();
-    let flags = "-X client.id=late -X request.timeout.ms=1000 -X delivery.timeout.ms=2000";
-    refuses(&run_on(&broker, &format!("produce t -k a {flags}"), "v"), "cannot be read");
+    let flags = "-X client.id=late -X request.timeout.ms=1000 -X delivery.timeout.ms=5000";
+    let done = run_on(&broker, &format!("produce t -k a {flags}"), "v");
+    refuses(&done, "cannot be read");
+    assert_eq!(done.err.matches("Waiting to read the recent keys of t: ").count(), 1, "{done:?}");
 }

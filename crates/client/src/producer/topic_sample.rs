@@ -12,7 +12,7 @@ use ottla_records::record::Record;
 use ottla_types::{SortedMap, TopicPartition};
 
 use super::growth::configs_request;
-use super::{Key, Producer};
+use super::{Key, Producer, REPORT_DELAY};
 use crate::fetch::{Fetched, Position};
 use crate::lanes::Call;
 use crate::link::{Reply, decode};
@@ -78,6 +78,15 @@ impl<T> Producer<T> {
             }
         }
         Ok(configs)
+    }
+
+    /// Tells the user why the caller waits for the topic's keys. Returns false instead if the wait is still short.
+    pub fn report_wait_for_keys(&mut self, waited: Duration, reason: &str) -> bool {
+        if waited >= REPORT_DELAY {
+            let line = format!("Waiting to read the recent keys of {}: {reason}", self.topic);
+            self.session.client.report(&line);
+        }
+        waited >= REPORT_DELAY
     }
 
     /// Asks for the topic's leaders again, and waits a moment, before another sample is taken.

@@ -261,15 +261,17 @@ impl Topic {
     /// Returns the recent records for placing keys. Unless the others show the hash, it waits for a missing
     /// leader as long as a record would.
     pub fn recent_keys(&mut self, producer: &mut Producer) -> Result<&Recent> {
-        let mut deadline = None;
+        let (mut begun, mut is_reported) = (None, false);
         while let Some(outage) = self.recent(producer)?.key_outage() {
             let now = producer.client().clock().monotonic();
-            if now >= *deadline.get_or_insert_with(|| now + producer.settings().delivery_timeout) {
-                let reason = match outage.code() {
-                    // Kafka's text claims that an election is under way.
-                    Some(ErrorCode::LeaderNotAvailable) => "a partition has no leader".into(),
-                    _ => outage.to_string(),
-                };
+            let waited = now - *begun.get_or_insert(now);
+            let reason = match outage.code() {
+                // Kafka's text claims that an election is under way.
+                Some(ErrorCode::LeaderNotAvailable) => "a partition has no leader".into(),
+                _ => outage.to_string(),
+            };
+            is_reported = is_reported || producer.report_wait_for_keys(waited, &reason);
+            if waited >= producer.settings().delivery_timeout {
                 return Err(Problem::UnreadKeys.error(format!(
                     "the recent keys of {} cannot be read, so the partition of a key is unknown: {}",
                     self.name,
