@@ -448,6 +448,19 @@ fn there_are_no_todo_comments() {
     assert_none("leftovers", &found);
 }
 
+/// Another test can take such a port. `ReservedPorts` and `reserved_address` keep it.
+#[test]
+fn no_test_releases_a_port_that_it_has_chosen() {
+    // In halves, so that this file does not have it.
+    let choice = concat!(":0\").unwrap()", ".local_addr()");
+    let mut files = Vec::new();
+    roots().iter().for_each(|root| collect(root, &mut files));
+    collect(&repository().join("tests"), &mut files);
+    let code = |file: &PathBuf| fs::read_to_string(file).unwrap().replace(char::is_whitespace, "");
+    let found = files.iter().filter(|file| code(file).replace(".await", "").contains(choice));
+    assert_none("released ports", &Vec::from_iter(found.map(|it| it.display().to_string())));
+}
+
 #[test]
 fn the_tests_of_known_failures_exist() {
     let mut files = Vec::new();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 
 use serde_json::{Value, json};
 
@@ -336,7 +336,7 @@ fn a_dead_letter_of_another_cluster_is_placed_by_its_key() {
 
 #[test]
 fn the_web_ui_resends_records_with_doubts_only_on_request() {
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let address = crate::reserved_address();
     let tools = Tools::start(&[&format!("ottla.http.listener={address}")]);
     tools.out("topics create custom -p 3");
     let by_number = |n: i32| json!({"key": format!("k{n}"), "value": "v", "partition": n % 3});

@@ -72,6 +72,21 @@ fn closed_port() -> (SocketAddr, [TcpStream; 2]) {
     (address, [TcpStream::connect(address).unwrap(), listener.accept().unwrap().0])
 }
 
+/// Returns an address for a process that has yet to start.
+///
+/// A port that is only free can go to another test before the process binds it. But a closed connection
+/// lingers on this one for a minute, and Linux then gives it only to a listener that names it.
+fn reserved_address() -> SocketAddr {
+    let (address, [mut client, mut accepted]) = closed_port();
+    // The side that closes first lingers. On other systems it could be in the way.
+    if !ottla_system::sys::os::BINDS_BESIDE_RESERVATION {
+        std::mem::swap(&mut client, &mut accepted);
+    }
+    drop(accepted);
+    assert_eq!(client.read(&mut [0]).unwrap(), 0);
+    address
+}
+
 /// A broker in a process of its own; killed when it is dropped.
 struct Server {
     process: Child,
@@ -86,7 +101,7 @@ impl Server {
 
     fn with_settings(settings: &[&str], output: Stdio, errors: Stdio) -> Self {
         let data = tempfile::tempdir().unwrap();
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let address = reserved_address();
         let mut command = Self::command(address, data.path(), settings);
         let process = command.stdout(output).stderr(errors).spawn().unwrap();
         let mut server = Self { process, address, data };

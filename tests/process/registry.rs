@@ -1,7 +1,6 @@
 //! The schema registry: what its topic guarantees, who may use it, and running it alone.
 
 use std::io::{BufRead as _, BufReader, Read as _};
-use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -26,7 +25,7 @@ use ottla_system::testing::certificates::{Authority, lookup};
 use ottla_types::{ProducerEpoch, ProducerId, SortedMap};
 use serde_json::{Value, json};
 
-use super::{Client, PATIENCE};
+use super::{Client, PATIENCE, reserved_address};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
@@ -123,8 +122,7 @@ struct Alone {
 impl Alone {
     /// The error is what the process has printed before its end.
     fn start(servers: &str, more: &[(&str, &str)]) -> Result<Self, String> {
-        let url =
-            format!("http://{}", TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap());
+        let url = format!("http://{}", reserved_address());
         let own = [("KAFKASTORE_BOOTSTRAP_SERVERS", servers), ("LISTENERS", &url)];
         let variables =
             own.iter().chain(more).map(|it| (format!("SCHEMA_REGISTRY_{}", it.0), it.1.to_owned()));

@@ -1,7 +1,7 @@
 //! `ottla schemas`, and `ottla produce` and `ottla consume` with schemas.
 
 use std::io::Write as _;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -23,7 +23,7 @@ pub struct Registry {
 
 impl Registry {
     pub fn start() -> Self {
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let address = crate::reserved_address();
         let tools = Tools::start(&[&format!("ottla.schema.registry.listener={address}")]);
         // The broker responds when the node has started.
         tools.run("topics --list", "").ok();

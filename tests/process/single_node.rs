@@ -138,8 +138,7 @@ fn two_flags_start_a_broker_that_says_where_it_is() {
     let data = tempfile::tempdir().unwrap();
     let directory = data.path().to_str().unwrap();
     for topics in ["--override=ottla.create.topics=kept", "--override=ottla.create.topics="] {
-        let port =
-            TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
+        let port = crate::reserved_address().port().to_string();
         let flags = ["--port", &port, "--data-dir", directory, "--stop-with-stdin", topics];
         let mut process = ottla(&flags).env_remove("RUST_LOG").spawn().unwrap();
         let log = read_until(&mut process, "Web UI at");
@@ -161,7 +160,7 @@ fn two_flags_start_a_broker_that_says_where_it_is() {
 #[test]
 fn a_start_waits_for_the_port_and_the_lock_of_a_process_that_is_ending() {
     let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
+    let port = crate::reserved_address().port().to_string();
     let start = |directory: &Path| {
         let mut command = ottla(&["--port", &port, "--stop-with-stdin"]);
         command

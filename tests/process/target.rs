@@ -92,7 +92,7 @@ fn a_registry_whose_usual_port_is_taken_picks_another() {
     // If this fails, another program has the port, which is just as good.
     let _usual = TcpListener::bind("127.0.0.1:8081");
     let data = tempfile::tempdir().unwrap();
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let address = crate::reserved_address();
     let mut command = Server::command(address, data.path(), &[]);
     let process = command.arg("--schema-registry").stdout(Stdio::null()).spawn().unwrap();
     let mut tools = Tools(Server { process, address, data });

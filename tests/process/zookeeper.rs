@@ -12,7 +12,7 @@ fn spawn(data: &TempDir) -> Child {
 
 fn broker(id: i32, zookeeper: &str) -> Server {
     let data = tempfile::tempdir().unwrap();
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let address = reserved_address();
     let settings = format!(
         "broker.id={id}\nzookeeper.connect={zookeeper}\nlisteners=PLAINTEXT://{address}\n\
          zookeeper.connection.timeout.ms=60000\noffsets.topic.num.partitions=1\nlog.dirs={}/logs",

@@ -1,9 +1,10 @@
 //! Brokers and clusters as the tests of an application use them.
 
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 
 use super::*;
 use crate::faults::{Effect, Rule};
+use crate::node::local::ReservedPorts;
 
 fn tool(name: &str, servers: &str, options: &str) -> String {
     let words =
@@ -38,7 +39,9 @@ fn a_rule_that_never_fired_fails_the_test_also_after_its_removal() {
 
 #[test]
 fn a_broker_and_then_a_cluster_have_dev_mode_and_the_same_port() {
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let mut ports = ReservedPorts::default();
+    let port = ports.reserve().unwrap();
+    ports.hand_over();
     let builder = || TestBroker::builder().dev().port(port);
     let settings = || tool("configs", &format!("localhost:{port}"), "--describe --all --broker 1");
     let broker = builder().start().unwrap();

@@ -51,20 +51,22 @@ async fn start_on(dir: &Path, first: &Broker, port: u16) -> Broker {
 }
 
 /// Formats a directory with these features, for a node that its configuration names as the voter.
-fn static_voter(dir: &Path, features: &Levels) -> Config {
+fn static_voter(dir: &Path, features: &Levels) -> (Config, local::ReservedPorts) {
     let disk = RealDisk::shared();
     format_metadata(&disk, dir, &levels(features, false).unwrap(), &[], None, Timestamp(1))
         .unwrap();
     let (cluster_id, node_id) = ("cluster".to_owned(), BrokerId(1));
     let identity = MetaProperties { cluster_id, node_id, directory_id: Some(FIRST_DIRECTORY) };
     identity.write(&*disk, dir).unwrap();
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let mut ports = local::ReservedPorts::default();
+    let port = ports.reserve().unwrap();
+    ports.hand_over();
     let overrides = [
         ("log.dirs", dir.to_str().unwrap()),
         ("listeners", &format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{port}")),
         ("controller.quorum.voters", &format!("1@127.0.0.1:{port}")),
     ];
-    Config::from_overrides(&overrides).unwrap()
+    (Config::from_overrides(&overrides).unwrap(), ports)
 }
 
 /// Waits until the leader has this number of voters and observers.
@@ -126,7 +128,7 @@ async fn a_controller_joins_the_quorum_by_itself_and_can_be_removed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn voters_of_the_configuration_can_be_written_to_the_log() {
     let dir = tempfile::tempdir().unwrap();
-    let config = static_voter(dir.path(), &Levels::new());
+    let (config, _ports) = static_voter(dir.path(), &Levels::new());
     for level in [0, 1] {
         let broker = Broker::start(config.clone()).await.unwrap();
         let controller = &broker.core.parts.controller;
@@ -247,7 +249,7 @@ async fn an_unknown_record_of_the_metadata_stops_a_node_and_stays() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_registers_again_when_the_metadata_can_hold_more() {
     let (dir, name) = (tempfile::tempdir().unwrap(), "metadata.version".to_owned());
-    let config = static_voter(dir.path(), &Levels::from([(name.clone(), 14)]));
+    let (config, _ports) = static_voter(dir.path(), &Levels::from([(name.clone(), 14)]));
     let broker = Broker::start(config).await.unwrap();
     let controller = &broker.core.parts.controller;
     let epoch = controller.image().broker(BrokerId(1)).unwrap().epoch;
