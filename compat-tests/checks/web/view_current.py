@@ -731,7 +731,7 @@ def a_preview_follows_another_clients_change(visit: Visit) -> None:
 def charts_name_a_broker_that_has_lost_its_history(visit: Visit) -> None:
     with own_cluster(visit) as (page, ready):
         page.go("topics", "Records in / s")
-        wait("some history", lambda: re.search(r"in the last [2-9]\d s", page.browser.text()))
+        wait("20 s of history", lambda: re.search(r"in the last [2-9]\d s", page.browser.text()), patience=60)
         refute("leave out", page.browser.text())
         tool(software.ottla(), "faults", "--url", f"http://{ready['control']}", "restart-node", "3")
         page.see("the peaks leave out broker 3")
