@@ -45,23 +45,31 @@ pub fn check_replicas(config: &Config, nodes: i32) -> Result<(), ConfigError> {
 /// Sockets that do not listen, so a node can bind their ports as well. The system gives them to
 /// nobody else, even while that node is down.
 #[derive(Debug, Default)]
-pub struct ReservedPorts(Vec<Socket>);
+pub struct ReservedPorts {
+    sockets: Vec<Socket>,
+    named: Vec<u16>,
+}
 
 impl ReservedPorts {
+    /// Never chooses the `named` ports, which are free only because their nodes have yet to start.
+    pub fn except(named: impl IntoIterator<Item = u16>) -> Self {
+        Self { sockets: Vec::new(), named: named.into_iter().collect() }
+    }
+
     /// Returns a free port of 127.0.0.1.
     pub fn reserve(&mut self) -> io::Result<u16> {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
         socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
         os::sockets::allow_rebinding(&socket)?;
         let address = socket.local_addr()?.as_socket().ok_or(io::ErrorKind::AddrNotAvailable)?;
-        self.0.push(socket);
-        Ok(address.port())
+        self.sockets.push(socket);
+        if self.named.contains(&address.port()) { self.reserve() } else { Ok(address.port()) }
     }
 
     /// Call this before the nodes start. Only Linux lets them bind beside a reservation.
     pub fn hand_over(&mut self) {
         if !os::BINDS_BESIDE_RESERVATION {
-            self.0.clear();
+            self.sockets.clear();
         }
     }
 }

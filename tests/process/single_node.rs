@@ -191,8 +191,9 @@ fn a_start_waits_for_the_port_and_the_lock_of_a_process_that_is_ending() {
 fn a_cluster_ends_if_a_port_is_taken_or_one_node_does_not_start() {
     let data = tempfile::tempdir().unwrap();
     let directory = data.path().to_str().unwrap();
-    let mut listeners = std::iter::repeat_with(|| TcpListener::bind("127.0.0.1:0").unwrap());
-    let taken = listeners.find(|it| it.local_addr().unwrap().port() <= 60_000).unwrap();
+    // The other nodes take the following ports. Below the ephemeral range, no other test gets those.
+    let mut ports = (20_000..21_000).step_by(3);
+    let taken = ports.find_map(|port| TcpListener::bind(("127.0.0.1", port)).ok()).unwrap();
     let port = taken.local_addr().unwrap().port().to_string();
     let cluster = || ottla(&["cluster", "--stop-with-stdin", "--data-dir", directory]);
 

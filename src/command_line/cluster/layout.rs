@@ -25,6 +25,7 @@ use crate::node::port_owner;
 /// Distance between the port for clients and that for controllers.
 const CONTROLLER_PORTS: u16 = 1000;
 const USUAL_HTTP_PORT: u16 = 9404;
+const ANY_PORT: &str = "127.0.0.1:0";
 const PROTOCOLS: &str = "listener.security.protocol.map";
 
 /// The beginning of the name of a temporary directory.
@@ -63,42 +64,41 @@ impl Layout {
         let mut fixed_address = arguments.fixture.fixed_address(Some(arguments.port))?;
         let seed = seed_folder(arguments)?;
         refuse_ignored(arguments, seed.is_some())?;
-        let control = bind_control(arguments)?;
-        let needs_http = arguments.fixture.json || control.is_some();
+        let control_port = control_port(arguments)?;
+        let needs_http = arguments.fixture.json || control_port.is_some();
         // The metrics of a secured cluster would be open to all users of this host.
         let is_unasked = !needs_http
             && arguments.http_port.is_none()
             && [keys::OTTLA_HTTP_LISTENER.name, keys::AUTHORIZER_CLASS_NAME.name, PROTOCOLS]
                 .into_iter()
                 .all(|name| given(arguments, name).is_none());
-        let mut reserved = ReservedPorts::default();
         let mut nodes = Vec::new();
         for index in 0..arguments.nodes {
-            let mut address = |distance: u16| match arguments.port {
-                0 => reserved.reserve().map(|port| format!("127.0.0.1:{port}")),
-                first => Ok(format!("localhost:{}", first + distance + index)),
+            let address = |distance: u16| match arguments.port {
+                0 => ANY_PORT.to_owned(),
+                first => format!("localhost:{}", first + distance + index),
             };
-            let controller = address(CONTROLLER_PORTS)?;
-            let address = fixed_address.take().map_or_else(|| address(0), Ok)?;
+            let controller = address(CONTROLLER_PORTS);
+            let address = fixed_address.take().unwrap_or_else(|| address(0));
             // Only one cluster can have the usual ports, so no two choose the same.
             let usual = format!("127.0.0.1:{}", USUAL_HTTP_PORT + index);
             let has_usual = is_unasked && arguments.port == 9092 && !is_taken(&usual);
-            let given = http_listener(arguments, index).or_else(|| has_usual.then_some(usual));
-            let http = match given.as_deref().map_or(Some("127.0.0.1"), |it| it.strip_suffix(":0"))
-            {
-                Some(host) if needs_http || is_unasked => {
-                    Some(format!("{host}:{}", reserved.reserve()?))
-                }
-                _ => given,
-            };
-            let mut registry = registry_listener(arguments, seed.as_deref(), index);
-            if let Some(host) = registry.as_deref().and_then(|it| it.strip_suffix(":0")) {
-                registry = Some(format!("{host}:{}", reserved.reserve()?));
-            }
+            let http = http_listener(arguments, index)
+                .or_else(|| has_usual.then_some(usual))
+                .or_else(|| (needs_http || is_unasked).then(|| ANY_PORT.to_owned()));
+            let registry = registry_listener(arguments, seed.as_deref(), index);
             let for_containers = for_containers(arguments, registry.is_some());
             nodes.push(Addresses { address, controller, http, registry, for_containers });
         }
+        let docker_ports =
+            arguments.docker_port.into_iter().flat_map(|it| it..it + arguments.nodes);
+        let mut reserved = choose_free_ports(&mut nodes, docker_ports.chain(control_port))?;
+        let control_port = match control_port {
+            Some(0) => Some(reserved.reserve()?),
+            named => named,
+        };
         reserved.hand_over();
+        let control = control_port.map(bind_control).transpose()?;
         if arguments.port != 0 {
             check_ports(&nodes)?;
         }
@@ -181,6 +181,25 @@ impl Layout {
     }
 }
 
+/// Replaces each port 0 by a free port that is neither in another address nor among `others`.
+fn choose_free_ports(
+    nodes: &mut [Addresses],
+    others: impl Iterator<Item = u16>,
+) -> io::Result<ReservedPorts> {
+    let mut addresses = Vec::new();
+    for Addresses { address, controller, http, registry, .. } in nodes {
+        addresses.extend([address, controller].into_iter().chain(http).chain(registry));
+    }
+    let named = addresses.iter().filter_map(|it| HostPort::parse(it)).map(|HostPort(_, port)| port);
+    let mut reserved = ReservedPorts::except(named.chain(others));
+    for address in addresses {
+        if let Some(host) = address.strip_suffix(":0") {
+            *address = format!("{host}:{}", reserved.reserve()?);
+        }
+    }
+    Ok(reserved)
+}
+
 /// The overrides, and the switches that they leave open.
 fn shared_settings(
     arguments: &Arguments,
@@ -233,7 +252,7 @@ fn http_listener(arguments: &Arguments, index: u16) -> Option<String> {
 
 /// The same for the schema registry.
 fn registry_listener(arguments: &Arguments, seed: Option<&str>, index: u16) -> Option<String> {
-    let usual = if arguments.port == 0 { "127.0.0.1:0" } else { "localhost:8081" };
+    let usual = if arguments.port == 0 { ANY_PORT } else { "localhost:8081" };
     let set = given(arguments, keys::OTTLA_SCHEMA_REGISTRY_LISTENER.name);
     // Each node would otherwise take port 8081 for it.
     let is_implied = set.is_none() && seed.is_some_and(has_schemas);
@@ -242,7 +261,7 @@ fn registry_listener(arguments: &Arguments, seed: Option<&str>, index: u16) -> O
     }
     let usual =
         (arguments.schema_registry || is_implied).then(|| nth_address(usual.to_owned(), index))?;
-    Some(if arguments.port != 0 && is_taken(&usual) { "127.0.0.1:0".to_owned() } else { usual })
+    Some(if arguments.port != 0 && is_taken(&usual) { ANY_PORT.to_owned() } else { usual })
 }
 
 /// Returns a node's `ottla.container.listeners`. An address that the user has chosen stays as it is.
@@ -301,7 +320,8 @@ fn nth_address(first: String, index: u16) -> String {
     }
 }
 
-fn bind_control(arguments: &Arguments) -> Result<Option<TcpListener>, CommandError> {
+/// The port of the control address, if there is one. It is 0 for a free port.
+fn control_port(arguments: &Arguments) -> Result<Option<u16>, CommandError> {
     let refused = |text: &str| Err(CommandError::Usage(text.to_owned()));
     if !is_true(arguments, keys::OTTLA_FAULTS_ENABLE) {
         return match arguments.control_port {
@@ -315,13 +335,16 @@ fn bind_control(arguments: &Arguments) -> Result<Option<TcpListener>, CommandErr
              ottla.http.ssl.enable",
         );
     }
-    let port = arguments.control_port.unwrap_or(0);
+    Ok(Some(arguments.control_port.unwrap_or(0)))
+}
+
+fn bind_control(port: u16) -> Result<TcpListener, CommandError> {
     let listener =
         once_free(|| TcpListener::bind((Ipv4Addr::LOCALHOST, port))).map_err(|error| {
             CommandError::Refused(format!("cannot listen on 127.0.0.1:{port}: {error}"))
         })?;
     listener.set_nonblocking(true)?;
-    Ok(Some(listener))
+    Ok(listener)
 }
 
 fn is_taken(address: &str) -> bool {
@@ -343,4 +366,27 @@ fn check_ports(nodes: &[Addresses]) -> Result<(), CommandError> {
             "Already in use: {taken}. {advice}, or choose other ports with --port."
         ))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, FromArgMatches as _};
+
+    use super::*;
+
+    #[test]
+    fn no_free_port_is_one_that_the_user_has_named() {
+        // The system hands out the ports around this one, so one layout in twenty would collide.
+        let first = ReservedPorts::default().reserve().unwrap().min(60_000);
+        for flag in ["--http-port", "--docker-port"].repeat(100) {
+            let line = format!("cluster --nodes=20 --port=0 {flag}={first}");
+            let command = Arguments::augment_args(clap::Command::new("cluster"));
+            let matches = command.get_matches_from(line.split(' '));
+            let layout = Layout::new(&Arguments::from_arg_matches(&matches).unwrap()).unwrap();
+            for address in layout.nodes.iter().flat_map(|it| [&it.address, &it.controller]) {
+                let HostPort(_, port) = HostPort::parse(address).unwrap();
+                assert!(!(first..first + 20).contains(&port), "{line} has chosen {address}");
+            }
+        }
+    }
 }

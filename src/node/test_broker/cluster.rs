@@ -65,7 +65,7 @@ impl TestCluster {
             return Err(ConfigError::Conflict(NOT_FOR_CLUSTERS.to_owned()).into());
         }
         let directory = local::temporary_directory()?;
-        let mut ports = ReservedPorts::default();
+        let mut ports = ReservedPorts::except([builder.port]);
         let mut reserve = || -> io::Result<Vec<_>> {
             (0..count).map(|_| Ok(format!("127.0.0.1:{}", ports.reserve()?))).collect()
         };
