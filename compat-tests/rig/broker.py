@@ -1,6 +1,9 @@
 """The broker that is tested: Ottla, or Apache Kafka as the reference. Both get the same server.properties."""
 
+import collections
+import errno
 import os
+import secrets
 import signal
 import socket
 import subprocess
@@ -13,16 +16,30 @@ CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
 STARTED = b"Kafka Server started"
 START_SECONDS = 180
 STOP_SECONDS = 30
+# Below the ephemeral ports, which the system may give to any listener on port 0 and to any connection.
+PORTS = range(23000, 27000)
+# A UDP socket with the same number keeps other checks from choosing a port, and is in no server's way. Old claims end, to save files.
+CLAIMS = collections.deque()
+MAX_CLAIMS = 128
 
 
 def free_ports(count):
-    """Ports that are free now."""
-    sockets = [socket.socket() for _ in range(count)]
-    for each in sockets:
-        each.bind(("127.0.0.1", 0))
-    ports = [each.getsockname()[1] for each in sockets]
-    for each in sockets:
-        each.close()
+    """Ports that are free, and that neither the system nor another call gives away."""
+    ports = []
+    while len(ports) < count:
+        address = "127.0.0.1", secrets.choice(PORTS)
+        with socket.socket(type=socket.SOCK_DGRAM) as claim, socket.socket() as probe:
+            try:
+                claim.bind(address)
+                probe.bind(address)
+            except OSError as error:
+                if error.errno == errno.EADDRINUSE:
+                    continue
+                raise
+            CLAIMS.append(claim.detach())
+        ports.append(address[1])
+    while len(CLAIMS) > MAX_CLAIMS:
+        socket.close(CLAIMS.popleft())
     return ports
 
 

@@ -20,6 +20,7 @@ from urllib.parse import parse_qsl, urlsplit
 from xml.etree import ElementTree
 
 from rig import software
+from rig.broker import free_ports
 from rig.software import sh
 from rig.steps import until
 
@@ -184,9 +185,7 @@ class Handler(BaseHTTPRequestHandler):
 @contextlib.contextmanager
 def server(directory, name, command, **variables):
     """Runs a program, for which PORT in the command and the variables is a free port. Gives its address."""
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
+    (port,) = free_ports(1)
 
     def is_listening():
         socket.create_connection(("127.0.0.1", port)).close()

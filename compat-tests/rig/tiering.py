@@ -86,8 +86,7 @@ class TieredCluster(Cluster):
     def __init__(self, directory: Path, binary: Path, store: S3Server, nodes: int = 1, settings: Sequence[str] = ()) -> None:
         super().__init__(directory, binary, nodes, settings=[*store.settings(), *SETTINGS, *ONE_NODE * (nodes == 1), *settings])
         self.store = store
-        taken = {port for node in self.nodes for port in node.ports}
-        self.http_port = next(port for port in free_ports(len(taken) + 1) if port not in taken)
+        (self.http_port,) = free_ports(1)
         self.nodes[0].configure(f"ottla.http.listener=127.0.0.1:{self.http_port}")
 
     def running(self) -> list[Node]:

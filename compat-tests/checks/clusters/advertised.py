@@ -119,8 +119,7 @@ def kafka_uses_the_static_address(binary: str) -> None:
 def only_the_port_for_docker_advertises_its_name(binary: str) -> None:
     """Docker Desktop connects from loopback, as this does. The name is not looked up."""
     for subcommand in [], ["cluster", "--nodes=1"]:
-        # A cluster takes none above 60000.
-        port = min(free_ports(20))
+        (port,) = free_ports(1)
         command = [binary, *subcommand, "--port=0", "--temporary", "--json", "--stop-with-stdin", f"--docker-port={port}"]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
             assert process.stdout

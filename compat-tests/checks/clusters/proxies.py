@@ -26,10 +26,8 @@ class Site:
         self.cluster = stack.enter_context(Cluster(directory, binary, settings=SETTINGS))
         self.of_brokers: list[Proxy] = []
         self.of_controllers: list[Proxy] = []
-        taken = {port for node in self.cluster.nodes for port in node.ports}
-        ports = (port for port in free_ports(2 * len(taken)) if port not in taken)
         for node in self.cluster.nodes:
-            broker, controller = next(ports), next(ports)
+            broker, controller = free_ports(2)
             node.configure(f"listeners=PLAINTEXT://127.0.0.1:{broker},CONTROLLER://127.0.0.1:{controller}")
             self.of_brokers.append(Proxy(node.ports[0], broker))
             self.of_controllers.append(Proxy(node.ports[1], controller))

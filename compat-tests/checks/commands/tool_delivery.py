@@ -289,7 +289,7 @@ def a_terminal_gets_progress_and_no_control_characters(tools: Tools) -> None:
 
 
 def a_local_cluster_takes_settings_and_names_ports_in_use(binary):
-    port, http = next(pair for pair in iter(lambda: free_ports(2), None) if max(pair) <= 60000)
+    port, http = free_ports(2)
     with tempfile.TemporaryDirectory() as directory:
         command = [binary, "cluster", "--nodes", "1", "--port", str(port), "--http-port", str(http), "--override", "num.partitions=7"]
         with subprocess.Popen([*command, "--directory", f"{directory}/first"], stdout=subprocess.DEVNULL) as first:

@@ -43,10 +43,8 @@ class ResettableCluster(Cluster):
         super().__init__(tempfile.mkdtemp(dir=directory), binary, nodes, settings=[*SETTINGS, *single, *settings], security=security)
         self.binary = binary
         self.security = security
-        taken = {port for node in self.nodes for port in node.ports}
-        ports = [port for port in free_ports(4 * nodes) if port not in taken]
-        self.http_ports = ports[:nodes]
-        self.registry_ports = ports[nodes:2 * nodes]
+        self.http_ports = free_ports(nodes)
+        self.registry_ports = free_ports(nodes)
         for node, port in zip(self.nodes, self.http_ports, strict=True):
             node.configure(f"ottla.http.listener=127.0.0.1:{port}")
 

@@ -173,7 +173,7 @@ def run(arguments: argparse.Namespace) -> tuple[int, ...]:
     software.need("kcat")
     rng = random.Random(arguments.seed)
     with tempfile.TemporaryDirectory(prefix="ottla-registry-") as directory, Cluster(directory, settings=SETTINGS) as cluster:
-        load = Load([port for port in free_ports(9) if all(port not in node.ports for node in cluster.nodes)][:3])
+        load = Load(free_ports(3))
         for node, port in zip(cluster.nodes, load.ports, strict=True):
             node.configure(listener(port))
         cluster.start()

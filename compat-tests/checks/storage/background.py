@@ -111,7 +111,7 @@ def run(arguments):
     print(f"{arguments.seconds} seconds, seed {arguments.seed}, files in {directory}", flush=True)
     with contextlib.ExitStack() as stack:
         cluster = stack.enter_context(Cluster(directory, binary, settings=[*SETTINGS, f"ottla.remote.storage.url=file://{directory}/store"]))
-        ports = [port for port in free_ports(9) if all(port not in node.ports for node in cluster.nodes)]
+        ports = free_ports(len(cluster.nodes))
         for node, port in zip(cluster.nodes, ports):
             node.configure(f"ottla.http.listener=127.0.0.1:{port}")
         first = cluster.start().nodes[0]
