@@ -17,14 +17,15 @@ STARTED = b"Kafka Server started"
 START_SECONDS = 180
 STOP_SECONDS = 30
 # Below the ephemeral ports, which the system may give to any listener on port 0 and to any connection.
-PORTS = range(23000, 27000)
+# The step leaves out the port 1000 above each, which `ottla cluster --port` takes for a controller.
+PORTS = range(23000, 29000, 3)
 # A UDP socket with the same number keeps other checks from choosing a port, and is in no server's way. Old claims end, to save files.
 CLAIMS = collections.deque()
 MAX_CLAIMS = 128
 
 
 def free_ports(count):
-    """Ports that are free, and that neither the system nor another call gives away."""
+    """Ports that are free, and that the system gives to nobody else. Nor does a check, until this one has asked for MAX_CLAIMS more."""
     ports = []
     while len(ports) < count:
         address = "127.0.0.1", secrets.choice(PORTS)
