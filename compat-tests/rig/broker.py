@@ -19,13 +19,14 @@ STOP_SECONDS = 30
 # Below the ephemeral ports, which the system may give to any listener on port 0 and to any connection.
 # The step leaves out the port 1000 above each, which `ottla cluster --port` takes for a controller.
 PORTS = range(23000, 29000, 3)
-# A UDP socket with the same number keeps other checks from choosing a port, and is in no server's way. Old claims end, to save files.
+# A claim is a UDP socket on the port. It keeps other checks from choosing that port, but does not block a TCP listener.
+# Only the newest claims are kept, so that a long check does not run out of file descriptors.
 CLAIMS = collections.deque()
 MAX_CLAIMS = 128
 
 
 def free_ports(count):
-    """Ports that are free, and that the system gives to nobody else. Nor does a check, until this one has asked for MAX_CLAIMS more."""
+    """Returns free ports. No call returns them again until this process has ended, or has asked for MAX_CLAIMS further ports."""
     ports = []
     while len(ports) < count:
         address = "127.0.0.1", secrets.choice(PORTS)
